@@ -29,20 +29,24 @@ QUANTITY: Final = re.compile(
     r"|antal|anzahl|stuck|menge|bestand|anteile|cantidad|quantidade|titulos|\bmaara|liczba|ilosc|pocet"
     r"|数量|數量|股数|股數|份额|(?:股票|股份|证券)余额|持仓|口数|株数"
 )
+_HELD_PART: Final = r"availab|\bfree\b|pledg|block|frozen|(?:long|short) term|verfugbar|gesperrt|可用|可卖|冻结"
+HELD_PART: Final = re.compile(_HELD_PART)
+"""Matches a part of a position, which cannot exceed the whole."""
 PART_OF_QUANTITY: Final = re.compile(
-    r"availab|\bfree\b|pledg|block|frozen|pending|loan|\blent\b|remain|order|prev|change|verfugbar|gesperrt|%"
-    r"|可用|可卖|冻结|在途|剩余|库存|委托|今日|当日"
+    rf"{_HELD_PART}|pending|loan|\blent\b|remain|order|prev|change|%|在途|剩余|库存|委托|今日|当日"
 )
 FILLED_QUANTITY: Final = re.compile(
     r"^(?:(?:qty|quantity|shares) )?(?:filled|executed)$|^(?:fill(?:ed)?|exec(?:uted)?) (?:qty|quantity|shares)$"
 )
 """Matches the executed part of an order's quantity."""
-FILL_PRICE: Final = re.compile(r"^(?=.*(?:price|\bpx\b)).*(?:\bavg|average|\bfill|\bexec)")
-"""Matches the price at which an order has traded. Outside a list of orders, an average may be a position's cost."""
+FILL_PRICE: Final = re.compile(r"^(?=.*(?:price|\bpx\b))(?!.*(?:last|first|cost)).*(?:\bavg|average|\bfill|\bexec)")
+"""Matches the price at which a whole order has traded. Outside a list of orders, an average may be a cost."""
 PRICE: Final = re.compile(
     r"price|\bpx\b|\bnav\b|\bquote\b|\brate$|\bprix|\bcours\b|koers|\bkurs|preis|\bpris\b|prezzo|precio|preco|cotac"
     r"|\bcena|hinta|价|價|単価"
 )
+PART_PRICE: Final = re.compile(r"(?:last|first) (?:fill|exec)")
+"""Matches the price of one of an order's fills."""
 ORDER_PRICE: Final = re.compile(r"limit|\bstop|委托")
 """Matches a price that an order names, and at which it need not have traded."""
 COST: Final = re.compile(
@@ -81,9 +85,12 @@ TRADE_DATE: Final = re.compile(
 SETTLEMENT_DATE: Final = re.compile(
     r"settle|\bsett\b|valu[et]|valeur|\bvalor|reglement|regolamento|liquida|likvid|oppgj|afwikkel|交收|交割|结算|受渡"
 )
+_ORDER_DATE: Final = r"order|\bplaced|submit"
+ORDER_DATE: Final = re.compile(rf"^(?!.*(?:exec|\bfill)).*(?:{_ORDER_DATE})")
+"""Matches the day on which an order was given. It may have been filled days later."""
 OTHER_DATE: Final = re.compile(
-    r"report|statement|print|order|open|expir|matur|acqui|\bas of|process|post|book|bokf|buchung|record"
-    r"|\bplaced|submit|^(?:date )?time$"
+    rf"{_ORDER_DATE}|report|statement|print|open|expir|matur|acqui|\bas of|process|post|book|bokf|buchung|record"
+    r"|^(?:date )?time$"
 )
 REFERENCE: Final = re.compile(
     r"^(?!.*(?:order|ordre|orig|related|prev|account|client|security|asset|product|instrument|exchange|market|price"
@@ -119,11 +126,14 @@ QUOTE_CURRENCY: Final = re.compile(r"price|kurs|quot|instrument|security|asset|l
 DIRECTION: Final = re.compile(r"^(?!.*(?:term|period|gain)).*(?:direction|\bside\b|\blong\b|\bshort\b|position|^l s$)")
 """Matches the header of a column that tells long positions from short ones. A tax lot's term has the same words."""
 OTHER_SECURITY: Final = re.compile(r"underlying|basiswert|\bold\b|\bnew\b|prev")
+OPTION_NAME: Final = re.compile(r"\b(?:call|put)\b.*\d|\d.*\b(?:call|put)\b|\d ?[CP]\b", re.IGNORECASE)
+"""Matches the name of an option, whose row may have the ticker of its underlying."""
 CASH_LINE: Final = re.compile(
-    r"\bcash\b|pending activity|liquidit|liquidez|guthaben|barbestand|especes|efectivo|kontanter|likvida"
-    r"|现金|現金|預り金"
+    r"^(?!.*\b(?:ltd|limited|inc|corp|plc|ag|sa|nv|fund|fonds|etf|trust)\b)"
+    r".*(?:\bcash\b|pending activity|liquidit|liquidez|guthaben|barbestand|especes|efectivo|kontanter|likvida"
+    r"|现金|現金|預り金)"
 )
-"""Matches the name of a line of money among positions."""
+"""Matches the name of a line of money among positions, but not that of a company or a fund."""
 
 BUY: Final = re.compile(
     r"\b(?:buy|bought|bot|purchased?|kauf|achat|koop|aankoop|köpt?|kjøpt?|købt?|osto|acquisto|compra|kupno|nákup)\b|[买買]",

@@ -10,7 +10,7 @@ must show that the charges add up: to the difference of the net and the gross am
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import replace
 from decimal import Decimal
@@ -39,6 +39,8 @@ _MAX_SETTLEMENT_DAYS: Final = 10
 _ROUNDING: Final = Decimal("0.005")
 _PRICE_DRIFTS: Final = (Decimal("0.001"), Decimal("0.005"))
 """The tolerances that may be proposed for a position that was valued at another moment than its price."""
+_OWN_CODE: Final = re.compile(r"\w{1,5}")
+"""Matches a code that is too short for a WKN, a SEDOL or a CUSIP. Those may name a bond beside its issuer's ticker."""
 _ALL_CHARGES: Final = re.compile(".*(?:total|gesamt|summe|总|合计|fees|costs|charges|gebuehren|spesen|费用|手续费).*")
 
 
@@ -61,6 +63,10 @@ class SampleCollector:
             if not self._empty and len(self.rows) >= _SAMPLE_ROWS:
                 break
         yield from rest
+
+    def collect(self, rows: Rows) -> None:
+        """Read the rows of a table that nobody else reads."""
+        deque(self.watch(rows), maxlen=0)
 
 
 def propose(sheet: Sheet, layout: Layout, sample: Sample, format: Format) -> tuple[Sheet, Clues | None]:
@@ -139,8 +145,10 @@ class _Proposal:
         codes, others, words = self._sample.texts(at), self._sample.texts(other), self._words[other]
         if not hints.SECURITY_CODE.search(words) or hints.OTHER_SECURITY.search(words):
             return False
-        if self._layout.headings[at].is_mapped or any(map(read_isin, codes)) or any(map(is_blank, others)):
+        if self._layout.headings[at].is_mapped or not all(map(_OWN_CODE.fullmatch, codes)):
             return False
+        if any(is_blank(ticker) or ticker in code for code, ticker in zip(codes, others, strict=True)):
+            return False  # A code that extends a ticker may be a warrant or another class.
         return len(set(codes)) == len(set(others)) == len(set(zip(codes, others, strict=True)))
 
     def _may_name(self, at: int) -> bool:
@@ -151,8 +159,16 @@ class _Proposal:
     def _find_open_numbers(self) -> list[int]:
         """Return the unknown columns that may be the amount or its price. A charge is neither."""
         numbers = [at for at in self._unknown if self._sample.kind(at) is Kind.NUMBER]
-        numbers = [at for at in numbers if not hints.CHARGE.search(self._words[at])]
+        numbers = [at for at in numbers if not self._may_be_charge(at)]
         return [at for at in numbers if not self._only_describes(at, is_confirmed=False)]
+
+    def _may_be_charge(self, at: int) -> bool:
+        """Return whether a column is named like a charge, and is not about as large as the trades themselves."""
+        if not hints.CHARGE.search(self._words[at]):
+            return False
+        grosses = next(iter(self._gross_amounts()), [])
+        rows = zip(self._sums([at]), grosses, strict=False)
+        return not (any(grosses) and all(2 * number >= gross for number, gross in rows))
 
     def _only_describes(self, at: int, *, is_confirmed: bool) -> bool:
         """Return whether a column cannot change what settles. ``is_confirmed``: the rows explain their payments."""
@@ -228,7 +244,7 @@ class _Proposal:
     def _judge_charges(self) -> tuple[dict[int, str], bool]:
         """Return the meanings of the possible charges, and whether they explain the net amounts."""
         known = [at for at, each in enumerate(self._layout.headings) if each.meaning == CHARGE]
-        unknown = [at for at in self._unknown if hints.CHARGE.search(self._words[at])]
+        unknown = list(filter(self._may_be_charge, self._unknown))
         charges = [at for at in sorted((*known, *unknown)) if self._sample.numbers(at) is not None]
         counted, repeated = self._split_total(charges, known)
         distinct = [at for at in charges if at not in repeated and self._whole.values(at)]
@@ -363,7 +379,9 @@ class _Proposal:
         lines = zip(short.texts(places["instrument"]), short.texts(places["quantity"]), strict=True)
         rows += [(name, quantity) for name, quantity in lines if hints.CASH_LINE.search(hints.words_of(name))]
         counted = {code for code, quantity in rows if read_isin(code) or any(map(str.isdecimal, quantity))}
+        # In a mapping, a name with a footnote's star would also match every security that begins so.
         names = sorted({code for code, _ in rows} - counted)
+        names = [name for name in names if not any(match_value({name: SKIP}, code) for code in counted)]
         return {self._layout.label(places["instrument"]): names} if names else {}
 
     def _find_date_order(self) -> str:
@@ -434,6 +452,8 @@ class _Proposal:
         places, whole = self._layout.places, self._whole
         if name not in places:
             return {}
+        if places[name] == self._roles.fill_status:
+            return dict.fromkeys(sorted(self._sample.values(places[name])), "trade")
         terms = [whole.texts(places[each]) for each in ("instrument", "quantity") if each in places]
         moves: defaultdict[str, bool] = defaultdict(bool)
         with_terms = set()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from itertools import chain, islice
 from pathlib import Path
@@ -166,7 +167,7 @@ class _Reader:
                 staging.sheets.append(Sheet(str(path), sheet.name, left_out=("hidden sheet",)))
                 staging.problem(source, 0, "", "the sheet is hidden. Give --hidden skip or --hidden read")
             elif not layout.table:
-                self._refuse(source, named, lines, f"{_NO_HEADER}. Leave the sheet out with --ignore")
+                self._refuse(source, named, lines, sheet.rows, f"{_NO_HEADER}. Leave the sheet out with --ignore")
             else:
                 has_table, rows = True, chain(first[at + 1 :], sheet.rows)
                 self._read_table(source, named, lines[: at + 1], layout, rows, sheet.hidden_columns)
@@ -191,7 +192,10 @@ class _Reader:
                 raise ValueError("it is a web page (HTML) or XML. Open it in a spreadsheet, and save it as xlsx or CSV")
             separator = max(found, key=lambda each: _count_words(each[2]))[1]
             split = [(line, row) for line, each, row in found if each == separator]
-            return self._refuse(source, Sheet(str(path)), split, _NO_HEADER)
+            rest = (
+                (line, _strip_cells(row), "") for line, row in rows_below(chain(first, lines), len(first), separator)
+            )
+            return self._refuse(source, Sheet(str(path)), split, rest, _NO_HEADER)
         above = [(line, row) for line, each, row in found if each == separator and line <= header]
         below = rows_below(map(_quote_note, chain(first, lines)), header, separator)
         rows = ((line, _strip_cells(row), "") for line, row in below)
@@ -205,15 +209,18 @@ class _Reader:
                 best = at, layout
         return best
 
-    def _refuse(self, source: int, sheet: Sheet, lines: _Lines, cause: str) -> None:
+    def _refuse(self, source: int, sheet: Sheet, lines: _Lines, rest: Rows, cause: str) -> None:
         """Report a sheet whose table is not recognised.
 
-        The row with the most words is taken as its header for the draft mapping file.
+        Of the first ``lines``, the one with the most words is taken as its header for the draft mapping file.
         """
         rows = [row[:_MAX_HEADER_CELLS] for _, row in lines]
         at = max(range(len(rows)), key=lambda each: _count_words(rows[each]))
         layout = Layout(rows[at], self._format)
-        sample = Sample.of_body(rows[at + 1 :], layout, self._format)
+        collector = SampleCollector(layout)
+        with suppress(BadRow):  # It is reported once the table is recognised.
+            collector.collect(chain(((line, row, "") for line, row in lines[at + 1 :]), rest))
+        sample = Sample.of_body(collector.rows, layout, self._format)
         columns = {name: UNDECIDED for name in layout.names if name and not name[0].isdecimal()}
         self._staging.sheets.append(propose(replace(sheet, columns=columns), layout, sample, self._format)[0])
         self._staging.problem(source, 0, "", cause)
@@ -332,5 +339,6 @@ def _could_be(column: Column, cell: Cell) -> bool:
 
 
 def _count_words(row: Sequence[Cell]) -> int:
-    """Return how many of a row's cells could be headers."""
-    return sum(bool(text := text_in(cell)) and not text[0].isdecimal() for cell in row)
+    """Return how many of a row's cells could be headers. A signed number or a lone ``%`` or ``€`` could not."""
+    texts = map(text_in, row)
+    return sum(any(map(str.isalpha, text)) and not text[0].isdecimal() for text in texts)

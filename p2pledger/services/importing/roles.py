@@ -56,6 +56,7 @@ class Roles:
     ``side`` is the column that speaks of buying and selling, even if the mapping says that the table lists holdings.
     ``is_unconverted``: each trade's amount is quantity times price, with or without its charges, at no rate.
     ``unfilled`` has the quantities of the orders that have not traded, by their column. ``reasons`` explains proposals.
+    ``fill_status`` is the column of statuses of a list of orders that is read by its fills.
     """
 
     def __init__(self, layout: Layout, sample: Sample, format: Format) -> None:
@@ -66,6 +67,7 @@ class Roles:
         self.proposed: dict[int, str] = {}
         self.released: set[int] = set()
         self.unfilled: dict[int, list[str]] = {}
+        self.fill_status: int | None = None
         self.reasons: dict[int, str] = {}
         self.is_unconverted = False
         self.side = side = self._find_side()
@@ -101,10 +103,15 @@ class Roles:
         moved = (*counts, *self._having("amount"))
         if events and any(each < 0 for at in moved for each in self.sample.numbers(at) or ()):
             return "trades"
-        is_dated = any(len(self.sample.values(at)) > 1 or hints.TRADE_DATE.search(self._words[at]) for at in events)
-        if is_dated or (events and len(self.sample.rows) < 2):
+        may_be_one_day = len(self.sample.rows) < 2 or "counterparty" in self._format.defaults
+        if any(map(self._may_date_trades, events)) or (events and may_be_one_day):
             return "trades" * ("side" in layout.places and "table" not in layout.missing)
         return "holdings"
+
+    def _may_date_trades(self, at: int) -> bool:
+        heading = self._layout.headings[at]
+        is_named = heading.meaning == "trade_date" and heading.is_first_choice
+        return is_named or len(self.sample.values(at)) > 1 or bool(hints.TRADE_DATE.search(self._words[at]))
 
     def _find_side(self) -> int | None:
         """Return the column that tells purchases from sales. One that does so in a single word is preferred."""
@@ -134,6 +141,7 @@ class Roles:
             trades = self.sample.select(read_entry(text, self._format) for text in entries)
             trades = trades if trades.rows else self.sample.select(map(self._may_be_trade, entries))
             self.sample = trades if trades.rows else self.sample
+        self._assign("kind", self.fill_status)
         self._propose_instrument()
         self._propose_dates()
         self._propose_reference()
@@ -169,8 +177,8 @@ class Roles:
     def _propose_fills(self) -> None:
         """Read a list of orders by its fills, if exactly the orders with the status ``Filled`` have one.
 
-        The status is left out, because ``Cancelled`` would void the filled part of an order in a later file. In a
-        left-out status, that word refuses its row.
+        The status becomes the ``kind``, so that a later file's fill under any other status is refused. As a status,
+        ``Cancelled`` would void the filled part of an order. A working order's part would enter again when it grows.
         """
         sample, words = self.sample, self._words
         status = self._single([at for at in self._having("status") if not self._layout.headings[at].is_mapped])
@@ -185,6 +193,8 @@ class Roles:
         ]
         if any(self._layout.headings[at].is_mapped for at in (*self._having("quantity"), *others)):
             return
+        if any(self._layout.headings[at].is_mapped or self._has_words(at, "kind") for at in self._having("kind")):
+            return
         are_filled = [key_of(text) in EXECUTED for text in sample.texts(status)]
         if are_filled != list(map(bool, fills)) or not any(are_filled):
             return
@@ -194,8 +204,9 @@ class Roles:
         self.sample = traded
         self._assign("quantity", filled)
         self.reasons[filled] = "it is the whole order where the status says filled, and nothing elsewhere"
-        self.reasons[status] = "the filled quantity shows what has traded; a cancelled order with a fill is refused"
-        for at in (status, *others):
+        self.reasons[status] = "an order that has a fill but is not filled in full is refused"
+        self.fill_status = status
+        for at in others:
             self._meanings[at] = self.proposed[at] = IGNORE
             self.released.discard(at)
         if unfilled := sorted(set(sample.select(not each for each in fills).texts(filled))):
@@ -204,6 +215,12 @@ class Roles:
         if price is not None and list(map(bool, sample.numbers(price) or ())) == are_filled:
             self._assign("price", price)
             self.reasons[price] = "exactly the filled orders have it, and another price may be the limit"
+        elif not self._having("amount"):
+            not_traded = sample.select(not each for each in fills)
+            for at in {*self._having("price"), *self._hinted(hints.PRICE, numbers)}:
+                if not self._layout.headings[at].is_mapped and any(not_traded.numbers(at) or ()):
+                    self._meanings[at] = self.proposed[at] = IGNORE
+                    self.reasons[at] = "orders that have not traded have it too, so it is no price of a fill"
 
     def _propose_instrument(self) -> None:
         known, isins = self._having("instrument"), self._free(Kind.ISIN)
@@ -212,13 +229,23 @@ class Roles:
         codes = self._hinted(hints.SECURITY_CODE, self._free(Kind.TEXT, Kind.NUMBER, Kind.CURRENCY, Kind.SIDE))
         codes = [at for at in codes if not hints.OTHER_SECURITY.search(self._words[at])]
         known_isins = [at for at in known if self.sample.kind(at) is Kind.ISIN]
+        coded = [at for at in coded if not any(self._tells_apart(code, at) for code in codes)]
+        if any(hints.OPTION_NAME.search(name) for at in known if at not in coded for name in self.sample.values(at)):
+            codes = []
         if "instrument" not in self._format.defaults:
             self._assign("instrument", next(iter((*known_isins, *isins, *coded, *codes)), None))
+
+    def _tells_apart(self, code: int, other: int) -> bool:
+        """Return whether rows with one value in ``other`` have several codes, as under a class such as ``ETF``."""
+        rows = zip(self.sample.texts(other), self.sample.texts(code), strict=True)
+        pairs = {row for row in rows if not any(map(is_blank, row))}
+        return len(pairs) > len({value for value, _ in pairs})
 
     def _propose_dates(self) -> None:
         settled = self._hinted(hints.SETTLEMENT_DATE, self._free(Kind.DATE))
         self._assign("settlement_date", self._single(self._having("settlement_date") or settled))
         dates = [at for at in self._free(Kind.DATE) if at not in settled]
+        dates = [at for at in dates if not hints.ORDER_DATE.search(self._words[at])]
         events = [at for at in dates if not hints.OTHER_DATE.search(self._words[at])]
         candidates = self._having("trade_date") or self._hinted(hints.TRADE_DATE, events) or events or dates
         if candidates and all(self._days(at) == self._days(candidates[0]) for at in candidates):
@@ -274,6 +301,7 @@ class Roles:
         counts = self._hinted(hints.FILLED_QUANTITY, numbers) * bool(counts) + counts
         other_price = hints.COST if self.table == "holdings" else hints.ORDER_PRICE
         prices = [at for at in prices if not other_price.search(self._words[at])]
+        prices = [at for at in prices if not hints.PART_PRICE.search(self._words[at])]
         counts, prices = self._having("quantity") or counts, self._having("price") or prices
         products = [*filter(self._may_be_payment, numbers), *self._having("amount", "gross_amount", "market_value")]
         pairs = [
@@ -283,11 +311,22 @@ class Roles:
             if count != price and any(self._fits(count, price, at) for at in products if at not in (count, price))
         ]
         quantity = self._single([count for count, _ in pairs] or counts)
+        if quantity is not None and not pairs and self._is_exceeded(quantity):
+            quantity = None
         fitting = [price for count, price in pairs if count == quantity]
         price = fitting[0] if fitting and prices else self._single(fitting or prices)
         self._assign("quantity", quantity)
         self._assign("price", price)
         return quantity, price
+
+    def _is_exceeded(self, quantity: int) -> bool:
+        """Return whether a part of some position is larger than this column, which is then no whole position."""
+        if self.table != "holdings" or quantity in self._having("quantity"):
+            return False
+        parts = self._hinted(hints.HELD_PART, self._hinted(hints.QUANTITY, self._free(Kind.NUMBER)))
+        wholes = self.sample.numbers(quantity) or ()
+        rows = (row for at in parts for row in zip(self.sample.numbers(at) or (), wholes, strict=True))
+        return any(part > whole and part > 0 for part, whole in rows)
 
     @exactly
     def _propose_amount(self, quantity: int | None, price: int | None) -> int | None:

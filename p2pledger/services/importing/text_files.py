@@ -20,6 +20,8 @@ _CUT_CHARACTER: Final = re.compile('[\udc80-\udcff](?= *(?:[",;\t]|$))')
 """Matches the first half of a character at the end of a cell. Some programs cut names to a number of bytes."""
 _GARBLED: Final = re.compile("[A-Za-z][\u3400-\u9fff][a-z]|[\xa1-\xff]{4}")
 """Matches Western text that was decoded as Chinese, and the reverse."""
+_NOT_WESTERN: Final = re.compile(rb"[\x80-\xff]{3}|[\0\x81\x8d\x8f\x90\x9d]|[a-z][\xa3\xb3\xb9\xbf][a-z]")
+"""Matches bytes that are no text in cp1252. The last are signs there, but letters of a word in cp1250."""
 _CHINESE_HEADER: Final = re.compile("证券|成交|日期|数量|名称|代码|金额")
 
 
@@ -78,7 +80,7 @@ def guess_encoding(path: Path) -> str:
         return ""
     if _CHINESE_HEADER.search(data.decode("gb18030", "replace")):
         return "gb18030"
-    return "" if re.search(b"[\x80-\xff]{3}|[\0\x81\x8d\x8f\x90\x9d]", data) else "cp1252"
+    return "" if _NOT_WESTERN.search(data) else "cp1252"
 
 
 def _find_utf8_words(path: Path) -> list[str]:

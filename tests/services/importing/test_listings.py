@@ -93,6 +93,12 @@ def test_tickers_replace_the_senders_own_codes_if_they_pair_with_them(tmp_path, 
     assert ('"Symbol" = "instrument"' in text, questions(text) == []) == (is_replaced, is_replaced), text
 
 
+@pytest.mark.parametrize("code", ["795000AB1", "SLWW"])
+def test_an_issuers_ticker_does_not_replace_the_code_of_its_bond_or_warrant(tmp_path, directory, code):
+    text, _ = compare(tmp_path, directory, f"Security ID,Ticker,Qty,Day Gain\n{code},SLW,5000,1.5")
+    assert questions(text) == [f'"{code}" = "?"']
+
+
 def test_a_security_named_like_cash_is_not_skipped(tmp_path, directory):
     text, comparison = compare(tmp_path, directory, "Symbol,Qty,Price,Day Gain,Value\nSLW,3,5,1.5,15\nCASH,,,,67.80")
     assert "CASH" not in text

@@ -10,6 +10,7 @@ from p2pledger.services.importing.drafting import try_draft
 from p2pledger.services.importing.reading import stage
 from p2pledger.services.importing.report import group_problems
 from p2pledger.services.importing.staging import Staging
+from p2pledger.services.importing.text_files import guess_encoding
 from tests.services.importing.files import questions
 from tests.services.importing.imports import BOND
 
@@ -246,9 +247,9 @@ def test_a_list_of_orders_is_read_by_its_fills(tmp_path):
     assert '"Filled" = ["0"]  # proposed: these orders have not traded' in text
     format = replace(Format.load(tmp_path / "t.toml"), price_type="unit")
     assert terms(read_rows(tmp_path / "t.csv", format)) == [f"2026-03-16 Ann {BOND} 10 502.5 EUR"]
-    for status in ("Cancelled", "Busted"):
+    for status in ("Cancelled", "Busted", "Working", "Partially Filled", "Trade Cancelled"):
         (later := tmp_path / "later.csv").write_text(order_list(f"2026-03-17 09:30,{status},5,20,49.00,48.90"))
-        assert [each.column for each in read_rows(later, format) if isinstance(each, Problem)] == ["Status"]
+        assert [each.column for each in read_rows(later, format) if isinstance(each, Problem)] == ["kind"]
 
 
 @pytest.mark.parametrize("other", ["Cancelled,5,20,49.00,48.90", "Filled,5,20,49.00,48.90", "Filled,0,20,49.00,"])
@@ -257,15 +258,89 @@ def test_a_fill_that_contradicts_its_status_is_a_question(tmp_path, other):
     assert {'"Filled" = "?"', '"Total Qty" = "?"'} <= set(questions(text))
 
 
+@pytest.mark.parametrize(
+    ("header", "filled", "unfilled", "missing"),
+    [
+        ("Filled Time,Price", "2026-03-16,51.00", ",49.00", "amount"),
+        ("Filled Time,Price,Last Fill Price", "2026-03-16,51.00,50.90", ",49.00,", "amount"),
+        ("Order Date,Avg Price", "2026-03-13,50.25", "2026-03-12,", "trade_date"),
+    ],
+)
+def test_an_orders_own_price_and_date_are_not_those_of_its_fill(tmp_path, header, filled, unfilled, missing):
+    rows = (f"Buy,{BOND},EUR,{row}" for row in (f"Filled,10,10,{filled}", f"Cancelled,0,20,{unfilled}"))
+    draft(tmp_path, "\n".join([f"Side,ISIN,Ccy,Status,Filled,Total Qty,{header}", *rows]))
+    found = list(read_rows(tmp_path / "t.csv", replace(Format.load(tmp_path / "t.toml"), price_type="unit")))
+    assert all(isinstance(row, Problem) for row in found)
+    assert missing in [row.column for row in found]
+
+
+@pytest.mark.parametrize(("costs", "meaning"), [("3.00", "charge"), ("998.00", "?")])
+def test_costs_as_large_as_the_trade_are_no_charge(tmp_path, costs, meaning):
+    text, _ = draft(tmp_path, orders("Qty,Price,Total Costs", f"10,99.50,{costs}"))
+    assert f'"Total Costs" = "{meaning}"' in text
+
+
+@pytest.mark.parametrize(
+    ("other", "cells"), [("Quantity Long Term", "300,100"), ("Quantity Long Term", "300,300"), ("Lien Qty", "300,100")]
+)
+def test_a_part_of_a_position_is_not_proposed_as_its_quantity(tmp_path, other, cells):
+    text, _ = draft(tmp_path, f"ISIN,Quantity Available,{other}\n{BOND},{cells}", defaults={"party": "Ann"})
+    assert {'"Quantity Available" = "?"', f'"{other}" = "?"'} <= set(questions(text))
+
+
+def test_an_unrecognised_table_is_judged_by_more_than_its_first_lines(tmp_path):
+    rows = [*[f"{BOND},5,5"] * 50, f"{NOTE},5,9"]
+    text, _ = draft(tmp_path, "\n".join(["ISIN,Settled Units,Traded Units", *rows]), defaults={"party": "Ann"})
+    assert {'"Settled Units" = "?"', '"Traded Units" = "?"'} <= set(questions(text))
+
+
+def test_a_row_with_signs_and_units_is_not_taken_for_the_header(tmp_path):
+    rows = (f"Osier;{code};300;Stk.;+1,50;%;-20,00;€" for code in (BOND, NOTE))
+    text = "\n".join(["Titel;ISIN/WKN;Stück/Nominalwert;;G/V in %;;G/V absolut;", *rows])
+    _, found = draft(tmp_path, text, defaults={"party": "Ann"})
+    assert found == [("holdings", {"party": "Ann", "instrument": code, "quantity": "300"}) for code in (BOND, NOTE)]
+
+
+@pytest.mark.parametrize(("date", "defaults"), [("Geschäftstag", {"party": "Ann"}), ("Datum", GIVEN)])
+def test_purchases_of_one_day_are_not_drafted_as_holdings(tmp_path, date, defaults):
+    rows = (f"16.03.2026;{code};2;25,20;50,40" for code in (BOND, NOTE))
+    text, found = draft(tmp_path, "\n".join([f"{date};ISIN;Stück;Kurs;Umsatz in EUR", *rows]), defaults=defaults)
+    assert 'table = "holdings"  # proposed' not in text
+    assert all(isinstance(row, Problem) for row in found)
+
+
+@pytest.mark.parametrize(
+    ("text", "codes"),
+    [
+        ("WKN,Gattung,Stück,Tagesgewinn\nA0OS31,ETF,3,1.5\nA0SL29,ETF,4,1.5", ["A0OS31", "A0SL29"]),
+        ("Security,Symbol,Qty,Day Gain\nSallow Rail,SLW,3,1.5", ["SLW"]),
+        ("Security,Symbol,Qty,Day Gain\nSLW 20SEP27 25 C,SLW,3,1.5", ["SLW 20SEP27 25 C"]),
+    ],
+)
+def test_neither_a_class_nor_an_underlying_names_the_security(tmp_path, text, codes):
+    _, rows = draft(tmp_path, text, defaults={"party": "Ann"})
+    assert [cells["instrument"] for _, cells in rows] == codes
+
+
+def test_polish_text_is_not_drafted_as_western(tmp_path):
+    (path := tmp_path / "t.csv").write_text(f"ISIN;Giełda;Liczba\n{BOND};GPW;3", "cp1250")
+    assert guess_encoding(path) == ""
+
+
 def positions(folder, *rows):
     return draft(folder, "\n".join(["Symbol,Day Gain,Qty,Last Price,Market Value", *rows]), defaults={"party": "Ann"})
 
 
-@pytest.mark.parametrize(("name", "is_skipped"), [("Cash & Sweep", True), ("SLW", False)])
+@pytest.mark.parametrize(("name", "is_skipped"), [("Cash & Sweep", True), ("SLW", False), ("Cash Mills Ltd", False)])
 def test_a_line_with_only_a_value_is_skipped_if_it_names_cash(tmp_path, name, is_skipped):
     text, rows = positions(tmp_path, "OS31,1.50,300,10.00,3000.00", f"{name},,,,67.80")
     assert (f'"Symbol" = ["{name}"]' in text) == is_skipped
     assert any(isinstance(row, Problem) for row in rows) != is_skipped
+
+
+def test_a_footnotes_star_skips_no_security(tmp_path):
+    _, rows = positions(tmp_path, "CashCo,1.50,300,10.00,3000.00", "Cash*,,,,67.80")
+    assert (rows[0][1]["quantity"], rows[1].row) == ("300", 3)
 
 
 @pytest.mark.parametrize(
