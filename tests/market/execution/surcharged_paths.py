@@ -34,3 +34,14 @@ def watch_paths(monkeypatch, report):
     monkeypatch.setattr(transition, "capacity_terms", lambda state: replace(terms(state), block_work=AMPLE_WORK))
     monkeypatch.setattr(transition, "block_limits", lambda state: replace(limits(state), work=AMPLE_WORK))
     monkeypatch.setattr(market_world, "execute_block", execute)
+
+
+def is_surcharged(monkeypatch, world, operation, signer, reason="ok"):
+    """Execute one simple transaction, which must end with this reason. Exactly the surcharged ones run in Python."""
+    reports = []
+    with monkeypatch.context() as patch:
+        watch_paths(patch, lambda *report: reports.append(report))
+        world.block(world.signed(operation, signer))
+    [(is_charged, is_in_python, receipt, _)] = reports
+    assert (receipt.reason.title, is_in_python) == (reason, is_charged)
+    return is_charged

@@ -1,6 +1,7 @@
 """The transactions that bear a surcharge, each beside a usual one (docs/reference/protocol/governance.md)."""
 
 from dataclasses import replace
+from functools import partial
 
 import pytest
 
@@ -13,7 +14,7 @@ from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SetPrio
 from p2pledger.primitives.market.instructions import Affirm, Leg, Origin
 from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
-from tests.market.execution.surcharged_paths import watch_paths
+from tests.market.execution import surcharged_paths
 from tests.market.features.corporate_actions.open_trades import run_to
 from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise
 from tests.market.features.corporate_actions.servicing import announced
@@ -31,18 +32,7 @@ OPERATOR = account("operator")
 
 @pytest.fixture
 def is_surcharged(monkeypatch):
-    """Execute one simple transaction, which must succeed. Exactly the surcharged ones run in Python."""
-
-    def execute(world, operation, signer):
-        reports = []
-        with monkeypatch.context() as patch:
-            watch_paths(patch, lambda *report: reports.append(report))
-            world.block(world.signed(operation, signer))
-        [(is_charged, is_in_python, receipt, _)] = reports
-        assert (receipt.reason.title, is_in_python) == ("ok", is_charged)
-        return is_charged
-
-    return execute
+    return partial(surcharged_paths.is_surcharged, monkeypatch)
 
 
 def deliveries(count):

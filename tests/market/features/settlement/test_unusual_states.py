@@ -1,0 +1,78 @@
+"""The states that make a plain transaction bear a surcharge (docs/reference/protocol/governance.md)."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger import core
+from p2pledger.primitives.market.orders import Power
+from tests.market.authority import by_authority
+from tests.market.execution.surcharged_paths import is_surcharged
+from tests.market.features.corporate_actions.open_trades import run_to
+from tests.market.features.corporate_actions.servicing import announced
+from tests.market.features.exchange import venue
+from tests.market.features.programs.assembly import deploy
+from tests.market.features.settlement.further_accounts import register
+from tests.market.features.settlement.sides import BOB, purchase, sale, venue_trade, with_venue
+from tests.market.market_world import BOND, CASH, SHARE, founded
+from tests.market.trading import TODAY, affirm, at, dvp, instruct, leg, marked, matched, settle, state
+
+pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core runs more in Python")
+
+
+def order_over_all_holders(world, asset):
+    world.do(by_authority(power=Power.FREEZE, asset=asset, catches_later=True), "regulator", "court")
+
+
+@pytest.mark.parametrize("is_program", [False, True])
+def test_an_entry_whose_counterparty_is_a_program(is_program, monkeypatch):
+    world = founded()
+    made = replace(instruct("alice", dvp()), counterparty=deploy(world, "STOP") if is_program else BOB)
+    assert is_surcharged(monkeypatch, world, made, "alice") == is_program
+
+
+@pytest.mark.parametrize("has_charge", [False, True])
+def test_a_settlement_with_added_charges(has_charge, monkeypatch):
+    world, report, side = with_venue(), venue_trade(settle_day=TODAY), purchase(reference="T", settle_day=TODAY)
+    if has_charge:
+        side = marked(replace(side, legs=(*side.legs, leg("bob", "court", CASH, 5)), leg_count=3), 2)
+    world.do([report, side, sale(reference="T", settle_day=TODAY)], "sse", "alice", "bob")
+    assert len(state(world, report.id).added_charges) == has_charge
+    assert is_surcharged(monkeypatch, world, settle(report.id, "sse"), "sse") == has_charge
+
+
+@pytest.mark.parametrize(("asset", "expected"), [(BOND, True), (SHARE, False)], ids=["its security", "another"])
+def test_a_settlement_under_an_order_over_all_holders(asset, expected, monkeypatch):
+    trade = matched(world := founded())
+    order_over_all_holders(world, asset)
+    reason = "order_stops" if expected else "ok"
+    assert is_surcharged(monkeypatch, world, settle(trade, "bob"), "bob", reason) == expected
+
+
+@pytest.mark.parametrize(("asset", "expected"), [(BOND, True), (CASH, True), (SHARE, False)], ids=["sold", "paid", "-"])
+def test_a_cancelled_trading_order_under_an_order_over_all_holders(asset, expected, monkeypatch):
+    world = venue.listed()
+    world.do(order := venue.ask("alice", 1, 100), "alice")
+    order_over_all_holders(world, asset)
+    assert is_surcharged(monkeypatch, world, venue.cancel(order), "alice") == expected
+
+
+@pytest.mark.parametrize(("settle_day", "expected"), [(TODAY + 1, True), (TODAY + 2, False)])
+def test_an_imported_trade_that_was_due_by_the_record_date_of_interest(settle_day, expected, monkeypatch):
+    world, made = founded(), instruct("alice", dvp(), "bob", trade_day=TODAY + 1, settle_day=settle_day)
+    announced(world, record_day=TODAY + 1, payment_day=TODAY + 4)
+    run_to(world, at(TODAY + 2, 9))
+    world.do(made, "alice")
+    assert is_surcharged(monkeypatch, world, [affirm(made, "bob"), settle(made.id, "bob")], "bob") == expected
+
+
+@pytest.mark.parametrize("is_pending", [False, True])
+def test_an_affirmation_of_a_side_while_another_firms_trades_get_new_keys(is_pending, monkeypatch):
+    """A backlog of one block keeps the new keys waiting."""
+    world = with_venue(due_per_block=1)
+    desk = world.open("carol", "desk")
+    world.do([sale(), *(replace(sale(own), by=desk) for own in "ABC")], "alice", "desk")
+    register(world, "desk", desk, "carol")
+    if not is_pending:
+        world.pass_days(0.001)
+    assert is_surcharged(monkeypatch, world, affirm(sale(), "bob"), "bob") == is_pending
