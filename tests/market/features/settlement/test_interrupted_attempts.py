@@ -17,7 +17,7 @@ from p2pledger.primitives.market.netting import DeclareDefault, NettingMode, Set
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.reasons import MAY_BE_NEEDED_EARLIER
 from tests.market.authority import by_authority, release
-from tests.market.features.corporate_actions.reorganising import MANDATORY, announce
+from tests.market.features.corporate_actions.reorganising import MANDATORY, Kind, announce, outturn, terms_of
 from tests.market.features.netting import house
 from tests.market.features.settlement.denials import deny
 from tests.market.features.settlement.fails import ALICE, BOB, DAVE, run
@@ -46,6 +46,7 @@ def test_a_first_attempt_after_the_cut_off_fails_and_joins_no_waiting_queue():
     newer = trade(world, "dave", "carol", 10, day=TODAY + 1)
     run(world, at(TODAY + 1, 9))
     world.do(Issue(BOND, DAVE, 20), "issuer")
+    world.block()
     world.wait_until(at(TODAY + 1, 17))
     assert status(world, newer) == (Settlement.FAILING, IsoReason.LATE)
 
@@ -66,6 +67,24 @@ def test_a_delayed_trade_settles_at_once_if_a_split_comes_by_its_next_settlement
     sale = matched(world, [leg("alice", "bob", SHARE, 10)], calendar="TARGET", settle_day=TODAY + 1)
     announce(world, MANDATORY["split"], record_days)
     world.wait_until(at(TODAY + 1, 17))
+    assert settled(world, sale) == [expected]
+
+
+@pytest.mark.parametrize(("is_split", "delivered"), [(True, 1_000), (False, 0)])
+def test_a_delayed_trade_settles_its_covered_part_before_a_split(is_split, delivered):
+    world = opened(real_time=False)
+    matched(world, [leg("alice", "bob", SHARE, 1_500)], calendar="TARGET")
+    world.do([AllowPartial(ALICE, True), AllowPartial(BOB, True)], "alice", "bob")
+    announce(world, MANDATORY["split"], 0 if is_split else 1)
+    assert (world.wait_until(at(TODAY, 17)).due.cost, world.free("bob", SHARE)) == (1 + is_split, delivered)
+
+
+@pytest.mark.parametrize(("merged", "expected"), [(SHARE, True), (BOND, False)], ids=["merged", "the outturn"])
+def test_a_trade_of_the_last_block_is_not_delayed_past_the_merger_of_its_own_security(merged, expected):
+    world = opened()
+    announce(world, terms_of(Kind.MERGER, outturn(BOND if merged == SHARE else SHARE, 1), asset=merged))
+    sale = matched(world, [leg("alice", "bob", SHARE, 10)], calendar="TARGET", at_ms=CUT_OFF_MS)
+    world.wait_until(at(TODAY, 17))
     assert settled(world, sale) == [expected]
 
 

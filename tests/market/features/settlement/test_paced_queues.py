@@ -82,17 +82,17 @@ def test_a_trade_of_over_16_legs_is_assumed_to_need_all_units(legs, expected, bu
 
 @pytest.mark.parametrize("is_held", [False, True])
 def test_an_older_sale_that_has_just_been_held_needs_no_units(is_held, busy):
-    older = trade(busy, "dave", "bob", 10)
+    older = agree(busy, "dave", "bob", [leg("dave", "bob", BOND, 10)])
     assert goes_at_once(busy, 10, SetHold(older, BOB, is_held)) == is_held
 
 
-@pytest.mark.parametrize(("is_funded", "expected"), [(True, False), (False, True)])
-def test_an_older_sale_whose_buyer_has_only_committed_money_needs_its_units(is_funded, expected, busy):
+@pytest.mark.parametrize(("is_funded", "bonds", "expected"), [(True, 19, False), (True, 20, True), (False, 10, True)])
+def test_an_older_sale_whose_buyer_has_only_committed_money_needs_its_units(is_funded, bonds, expected, busy):
     venue = SetVenue(CSDC, BOND, SSE, True), AuthoriseVenue(DAVE, SSE, True), AuthoriseVenue(BROKER, SSE, True)
     money = [Issue(CASH, BROKER, 100), ReserveUnits(SSE, BROKER, CASH, 100)] * is_funded
     older = instruct("sse", dvp("dave", "broker", 10, 100), origin=Origin.VENUE, calendar="TARGET")
     busy.do([*venue, *money, older], *NAMES)
-    assert goes_at_once(busy, 10) == expected
+    assert goes_at_once(busy, bonds) == expected
 
 
 def test_a_priority_in_one_of_two_scarce_holdings_does_not_overtake_an_older_trade(busy):
@@ -101,6 +101,20 @@ def test_a_priority_in_one_of_two_scarce_holdings_does_not_overtake_an_older_tra
     busy.do(SetPriority(newer, DEALER, True), "dealer")
     first_turn(busy, Issue(BOND, DAVE, 11), Issue(CASH, DEALER, 100))
     assert settled(busy, older, newer) == [True, False]
+
+
+def test_a_purchase_leaves_the_money_that_an_older_one_needs_however_many_bonds_arrive(busy):
+    trade(busy, "dave", "dealer", 10, 99)
+    assert not goes_at_once(busy, 1_000)
+
+
+def test_a_priority_in_both_scarce_holdings_overtakes_an_older_trade(world):
+    first = trade(world, "dave", "bob", 1)
+    older = agree(world, "dave", "dealer", dvp("dave", "dealer", 10, 100)[::-1])
+    newer = trade(world, "dave", "dealer", 10, 99)
+    world.do([SetPriority(first, DAVE, True), SetPriority(newer, DAVE, True), SetPriority(newer, DEALER, True)], *NAMES)
+    first_turn(world, Issue(BOND, DAVE, 11), Issue(CASH, DEALER, 100))
+    assert settled(world, older, newer) == [False, True]
 
 
 # Groups
@@ -175,19 +189,19 @@ def test_a_credit_during_a_search_goes_to_the_oldest_trade_that_it_covers(paged)
 
 
 def test_a_priority_during_a_search_is_served_first(paged):
-    trades = sales(paged, 50, 50, 1, 1)
+    trades = sales(paged, 50, 50, 1, 1, 1)
     first_turn(paged, Issue(BOND, DAVE, 1))
     paged.do(SetPriority(trades[3], DAVE, True), "dave", at_ms=TEN_MS + 5)
-    assert settled(paged, *trades) == [False, False, False, True]
+    assert settled(paged, *trades) == [False, False, False, True, False]
 
 
 @pytest.mark.parametrize("passed", [0, 1])
 def test_a_trade_that_allows_parts_after_a_search_has_passed_it_keeps_its_rank(passed, paged):
-    trades = sales(paged, 50, 50, 1, 1)
+    trades = sales(paged, 50, 50, 1, 1, 1)
     first_turn(paged, Issue(BOND, DAVE, 1))
     consents = [AllowPartial(each, True, trades[passed], BOND) for each in (DAVE, BOB)]
     paged.do(consents, "dave", "bob", at_ms=TEN_MS + 5)
-    assert (settled(paged, *trades), paged.free("bob", BOND)) == ([False] * 4, 1_001)
+    assert (settled(paged, *trades), paged.free("bob", BOND)) == ([False] * 5, 1_001)
 
 
 @pytest.mark.parametrize("has_priority", [False, True])
@@ -202,6 +216,24 @@ def test_an_older_trade_whose_market_opens_during_a_search_is_served_first(early
     first_turn(paged, Issue(BOND, DAVE, 1), time_ms=start_ms)
     paged.do(SetPriority(later, DAVE, has_priority), "dave", at_ms=start_ms + 5)
     assert settled(paged, older, newer) == expected
+
+
+@pytest.mark.parametrize("units", [(30, 50), (50, 30)])
+def test_after_a_fruitless_search_the_smallest_shortfall_wakes_the_queue(units, paged):
+    """Two covered sales wait for another market's settlement time."""
+    paged.do(calendar("GROSS"), "operator")
+    waiting = [agree(paged, "dave", "bob", dvp("dave", "bob", 1), "GROSS") for _ in range(2)]
+    trades = sales(paged, *units)
+    first_turn(paged, Issue(BOND, DAVE, 2), time_ms=at(TODAY + 1, 10))
+    assert settled(paged, *waiting, *trades) == [False] * 4
+    paged.do(Issue(BOND, DAVE, 28), "issuer")
+    assert settled(paged, *trades) == [each == 30 for each in units]
+
+
+def test_the_turn_that_the_last_block_brings_counts_as_of_the_cut_off(world):
+    [sale] = sales(world, 1)
+    first_turn(world, Issue(BOND, DAVE, 1), time_ms=CUT_OFF_MS)
+    assert has_settled(world, sale)
 
 
 # Pauses

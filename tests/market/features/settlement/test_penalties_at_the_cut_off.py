@@ -21,15 +21,17 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay, Lateness
+from p2pledger.primitives.market.contracts import CorrectValue
 from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Leg, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
-from tests.market.authority import by_authority, release
+from p2pledger.primitives.market.parties import DropPermission, Effect, RoleNumber, SetPermission
+from p2pledger.primitives.names import asset_text
+from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, carry_out, with_outturns
 from tests.market.features.parties.customers import BROKER, open_sub, with_customer
-from tests.market.features.settlement.fails import ALICE, BOB, DAVE, RULES, mandate, market, price, run, sold
+from tests.market.features.settlement.fails import ALICE, BOB, DAVE, RULES, SSE, mandate, market, price, run, sold
 from tests.market.features.settlement.schedule import crowd
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.small_market import key
@@ -50,6 +52,10 @@ def fined(world, day=0):
 
 def freeze(asset=SHARE, **terms):
     return by_authority(power=Power.FREEZE, account=ALICE, asset=asset, **{"catches_later": True} | terms)
+
+
+def ban(party):
+    return SetPermission(OPERATOR, "ban", Effect.DENY, RoleNumber.ANYBODY, party, (Instruct.code, Affirm.code))
 
 
 # Days that count
@@ -117,7 +123,7 @@ def test_a_seller_that_delivers_during_a_backlog_after_its_last_cut_off_gets_ano
     assert (fined(world, 29), state(world, trade).settlement) == ([], Settlement.SETTLED)
 
 
-@pytest.mark.parametrize(("name", "expected"), [("FIRST", [BOB]), ("TARGET", [])])
+@pytest.mark.parametrize(("name", "expected"), [("FIRST", [(BOB, "late_matching")]), ("TARGET", [])])
 def test_a_late_match_is_free_in_a_market_that_the_upgrade_has_left_unwatched(name, expected, monkeypatch):
     monkeypatch.setattr(outages, "_MAX_CALENDARS", 1)
     world = founded(rules_version=7)
@@ -128,7 +134,7 @@ def test_a_late_match_is_free_in_a_market_that_the_upgrade_has_left_unwatched(na
     world.block()
     run(world, at(TODAY + 1, 9))
     world.do(affirm(made, "bob"), "bob")
-    assert debtors(world) == expected
+    assert [(row.debtor, row.cause) for _, row in world.books.rows(Penalty)] == expected
 
 
 # Exemptions
@@ -161,6 +167,13 @@ def test_a_freeze_exempts_only_if_it_reaches_the_free_units(bucket, expected):
     assert fined(world) == expected
 
 
+def test_nobody_pays_for_a_limit_on_holders():
+    world = market()
+    trade = sold(world, 10)
+    world.do(SetHolderRules(account("csdc"), SHARE, most_holders=2), "csdc")
+    assert (fined(world), state(world, trade).settlement) == ([], Settlement.FAILING)
+
+
 def test_nobody_pays_if_the_receiver_of_a_charge_is_ineligible():
     world = market()
     legs = leg("alice", "bob", SHARE, 1_000), leg("bob", "court", CASH, 5)
@@ -173,20 +186,20 @@ def test_nobody_pays_if_the_receiver_of_a_charge_is_ineligible():
 @pytest.mark.parametrize(("barred", "expected"), [(ALICE, [ALICE]), (b"", [])], ids=["the deliverer", "everybody"])
 def test_the_receiver_of_a_delivery_that_it_has_not_agreed_to_pays_for_no_permission(barred, expected):
     world, made = market(), instruct("alice", [leg("alice", "bob", SHARE, 1_000)], calendar="TARGET")
-    ban = SetPermission(OPERATOR, "ban", Effect.DENY, RoleNumber.ANYBODY, barred, (Instruct.code, Affirm.code))
-    world.do([made, ban], "alice", "operator")
+    world.do([made, ban(barred)], "alice", "operator")
     assert (fined(world), state(world, made.id).settlement) == (expected, Settlement.FAILING)
 
 
 # The side that is short
 
 
-def test_a_buyer_that_is_short_after_the_freeze_for_which_a_cycle_removed_its_trade_pays():
-    world, order = market(), freeze(catches_later=False)
-    world.do([SetNetting(OPERATOR, "TARGET", NettingMode.BOTH), order], "operator", "regulator", "court")
+def test_a_buyer_that_is_short_after_the_ban_for_which_a_cycle_removed_its_trade_pays():
+    world = market()
+    world.do(SetNetting(OPERATOR, "TARGET", NettingMode.BOTH), "operator")
     sold(world, 1_000)
+    world.do(ban(b""), "operator")
     run(world, at(TODAY, 15))
-    world.do([release(order), Transfer(BOB, DAVE, CASH, 1_000_000)], "regulator", "court", "bob")
+    world.do([DropPermission(OPERATOR, "ban"), Transfer(BOB, DAVE, CASH, 1_000_000)], "operator", "bob")
     assert fined(world) == [BOB]
 
 
@@ -230,6 +243,17 @@ def test_a_reverse_split_makes_no_funded_seller_look_short():
 
 
 # Unpaid penalties
+
+
+def test_a_correction_restates_no_penalty_whose_price_has_only_got_another_publisher():
+    world, auditor = market(), account("auditor")
+    world.do([mandate(ALICE, 0), replace(price("70"), by=auditor), price("1", asset=BOND)], "alice", "auditor", "sse")
+    sold(world, 2_000)
+    run(world, at(TODAY, 17))
+    correction = CorrectValue(SSE, asset_text(BOND), TODAY, "2", "typo")
+    world.do([replace(RULES, publishers=(auditor,)), correction], "operator", "sse")
+    run(world, at(TODAY, 18))
+    assert [row.amount for _, row in world.books.rows(Penalty)] == [1_000]
 
 
 @pytest.mark.parametrize(
