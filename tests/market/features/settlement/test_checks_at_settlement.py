@@ -63,7 +63,47 @@ def test_a_trade_is_not_valid_before_its_settlement_date():
     assert caught.value.reason is Reason.TOO_EARLY
 
 
+def test_a_locked_trade_cannot_be_held():
+    world = founded()
+    world.do(lock(identifier := matched(world, settle_day=DUE), "alice"), "alice")
+    world.refuse("irrevocable", SetHold(identifier, BOB, True), "bob")
+
+
+def test_a_venue_is_told_that_an_unknown_trade_is_unknown():
+    assert founded().refuse("unknown_instruction", settle(bytes(32), "sse"), "sse") == ""
+
+
+# The leg that a refusal names
+
+
+@pytest.mark.parametrize(("amounts", "number"), [((1_001, 1, 1), 0), ((1_000, 1, 1), 1), ((999, 1, 1), 2)])
+def test_a_shortfall_names_the_first_leg_that_the_free_units_do_not_cover(amounts, number):
+    identifier = matched(world := founded(), [leg("alice", "bob", BOND, each) for each in amounts])
+    world.refuse("insufficient_free", lock(identifier, "bob"), "bob", rule=f"leg {number}")
+
+
+def test_a_freeze_names_the_first_leg_of_its_holding():
+    identifier = matched(world := founded(), [leg("alice", "bob", BOND, 1)] * 2, settle_day=DUE)
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=BOND), "regulator", "court")
+    assert world.refuse("order_stops", lock(identifier, "bob"), "bob").startswith("leg 0")
+
+
+def test_a_short_principal_leg_is_named_before_a_short_charge():
+    world = founded()
+    legs = leg("bob", "court", CASH, 49_001), leg("bob", "alice", CASH, 1_000), leg("alice", "bob", BOND, 1_001)
+    made = marked(instruct("alice", legs, "bob"), 0)
+    world.do([made, affirm(made, "bob")], "alice", "bob")
+    world.refuse("insufficient_free", lock(made.id, "bob"), "bob", rule="leg 2")
+
+
 # Permissions and guards
+
+
+@pytest.mark.parametrize("request_for", [lock, settle])
+def test_a_request_needs_its_permission(request_for):
+    request = request_for(matched(world := founded(), settle_day=DUE), "bob")
+    deny(world, "bob", type(request))
+    world.refuse("not_permitted", request, "bob", rule="denied")
 
 
 @pytest.mark.parametrize(("limit", "expected"), [(12, "ok"), (11, "not_permitted")])
@@ -184,6 +224,16 @@ def test_a_lock_takes_a_trade_out_of_the_queue():
     identifier = trade(world, "alice", "bob", 10)
     world.do([SetPriority(identifier, ALICE, True), lock(identifier, "alice")], "alice")
     assert queued_trade(world.books, identifier) is None
+
+
+@pytest.mark.parametrize("rules_version", [7, 10])
+def test_a_released_fail_settles_at_once(rules_version):
+    world = opened(real_time=False, rules_version=rules_version)
+    identifier = trade(world, "alice", "bob", 10)
+    world.do([fails.RULES, SetHold(identifier, BOB, True)], "operator", "bob")
+    run(world, at(TODAY, 15))
+    world.do(SetHold(identifier, BOB, False), "bob")
+    assert settled(world, identifier) == [True]
 
 
 def test_a_locked_trade_in_real_time_settles_at_once():

@@ -191,6 +191,7 @@ def test_the_open_instructions_include_those_of_a_closing_cycle_and_one_for_each
         world.wait_until(max(house.CLOSE_MS, world.now_ms + 1))
     read = Reading(world.version if has_indexes else without_indexes(world.version), world.place, key("sse").public_key)
     assert [each for each, _ in open_instructions(read)] == open_candidates(read) == sorted([sale().id, netted])
+    assert [each.reference for each in queued_instructions(read, [ALICE])] == [sale().id]
 
 
 @pytest.mark.parametrize(("accounts", "count"), [([], 1), ([ALICE], 1), ([SSE], 0)], ids=["all", "a side", "another"])

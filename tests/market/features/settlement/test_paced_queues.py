@@ -8,12 +8,14 @@ import pytest
 
 from p2pledger.market.features.settlement.queue import pauses, serving, turns
 from p2pledger.market.features.settlement.queue.rows import StoppedDelivery, queued_trade
+from p2pledger.market.features.settlement.queue.stopped import recheck_before_ms, requeue_untried
 from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import ReserveUnits
 from p2pledger.primitives.market.fails import AllowPartial, SetPriority
-from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin, SetHold
+from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from tests.market.features.parties.customers import BROKER, with_customer
 from tests.market.features.settlement.fails import BOB, CSDC, DAVE, SSE, run
 from tests.market.features.settlement.queued import many, opened, settled, trade
@@ -178,7 +180,8 @@ def paged(world, monkeypatch):
 
 
 def sales(world, *units):
-    return [trade(world, "dave", "bob", each) for each in units]
+    """Enter deliveries free of payment, which wait on Dave's bonds alone."""
+    return [agree(world, "dave", "bob", [leg("dave", "bob", BOND, each)]) for each in units]
 
 
 def test_a_credit_during_a_search_goes_to_the_oldest_trade_that_it_covers(paged):
@@ -234,6 +237,31 @@ def test_the_turn_that_the_last_block_brings_counts_as_of_the_cut_off(world):
     [sale] = sales(world, 1)
     first_turn(world, Issue(BOND, DAVE, 1), time_ms=CUT_OFF_MS)
     assert has_settled(world, sale)
+
+
+# Stopped trades
+
+
+def stopped_sales(world, count):
+    """Bob is barred from so many purchases of four legs each. They are tried at 10:00:10."""
+    made = [each for _ in range(count) for each in agreement("alice", "bob", [leg("alice", "bob", BOND, 1)] * 4)]
+    bar = SetPermission(account("operator"), "bar", Effect.DENY, RoleNumber.ANYBODY, BOB, (Affirm.code,))
+    world.do([*made, bar], "operator", *NAMES, at_ms=TEN_MS + 9_999)
+    world.wait_until(TEN_MS + 10_000)
+
+
+@pytest.mark.parametrize(("count", "before_ms", "legs"), [(1, 10_000, 0), (1, 10_001, 4), (9, 10_001, 32)])
+def test_one_attempt_requeues_32_legs_of_the_stopped_trades_that_were_tried_earlier(count, before_ms, legs, world):
+    stopped_sales(world, count)
+    assert requeue_untried(world.books, world.place, [BOND + account("alice")], TEN_MS + before_ms) == legs
+
+
+@pytest.mark.parametrize(("changed_ms", "expected_ms"), [(0, 0), (20_000, 20_001)], ids=["no change", "a change"])
+def test_stopped_trades_are_tried_again_after_each_change_and_in_each_minute(changed_ms, expected_ms, world):
+    stopped_sales(world, 1)
+    if changed_ms:
+        world.do(SetVenue(CSDC, BOND, SSE, True), "csdc", at_ms=TEN_MS + changed_ms)
+    assert recheck_before_ms(world.books, world.place, bytes(32)) == TEN_MS + expected_ms
 
 
 # Pauses

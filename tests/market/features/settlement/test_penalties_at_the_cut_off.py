@@ -22,18 +22,20 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay, Lateness
 from p2pledger.primitives.market.contracts import CorrectValue
-from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Leg, SetHold
-from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Cancel, Instruct, Leg, Origin, SetHold
+from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import DropPermission, Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.responses.fails import Penalties
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, carry_out, with_outturns
 from tests.market.features.parties.customers import BROKER, open_sub, with_customer
 from tests.market.features.settlement.fails import ALICE, BOB, DAVE, RULES, SSE, mandate, market, price, run, sold
 from tests.market.features.settlement.schedule import crowd
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
+from tests.market.reading.queries import asked
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, marked, matched, state
 
@@ -243,6 +245,15 @@ def test_a_reverse_split_makes_no_funded_seller_look_short():
 
 
 # Unpaid penalties
+
+
+def test_a_venue_finds_the_penalties_of_its_trades():
+    world = market()
+    grants = SetVenue(account("csdc"), SHARE, SSE, True), AuthoriseVenue(ALICE, SSE, True)
+    report = instruct("sse", [leg("alice", "bob", SHARE, 2_000)], origin=Origin.VENUE, calendar="TARGET")
+    world.do([*grants, report], "csdc", "alice", "sse")
+    run(world, at(TODAY, 17))
+    assert [line.debtor for line in asked(world, "sse", Penalties, "penalties", SSE, b"").lines] == [ALICE]
 
 
 def test_a_correction_restates_no_penalty_whose_price_has_only_got_another_publisher():

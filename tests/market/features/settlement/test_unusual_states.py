@@ -5,6 +5,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
+from p2pledger.market.features.settlement.unusual import charge_legs
+from p2pledger.primitives.chain.work import LEG_WORK
+from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
 from tests.market.execution.surcharged_paths import is_surcharged
@@ -14,8 +17,8 @@ from tests.market.features.exchange import venue
 from tests.market.features.programs.assembly import deploy
 from tests.market.features.settlement.further_accounts import register
 from tests.market.features.settlement.sides import BOB, purchase, sale, venue_trade, with_venue
-from tests.market.market_world import BOND, CASH, SHARE, founded
-from tests.market.trading import TODAY, affirm, at, dvp, instruct, leg, marked, matched, settle, state
+from tests.market.market_world import BOND, CASH, SHARE, account, founded
+from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, marked, matched, settle, state
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core runs more in Python")
 
@@ -29,6 +32,40 @@ def test_an_entry_whose_counterparty_is_a_program(is_program, monkeypatch):
     world = founded()
     made = replace(instruct("alice", dvp()), counterparty=deploy(world, "STOP") if is_program else BOB)
     assert is_surcharged(monkeypatch, world, made, "alice") == is_program
+
+
+@pytest.mark.parametrize(("closed", "expected"), [(1, True), (2, False)], ids=["its date", "another day"])
+def test_a_match_whose_settlement_date_has_been_closed(closed, expected, monkeypatch):
+    world, made = founded(), instruct("alice", dvp(), "bob", calendar="TARGET", settle_day=TODAY + 1)
+    world.do([calendar(), made, CloseDay(account("operator"), "TARGET", TODAY + closed, "storm")], "operator", "alice")
+    assert is_surcharged(monkeypatch, world, affirm(made, "bob"), "bob") == expected
+
+
+@pytest.mark.parametrize(("asset", "expected"), [(BOND, True), (SHARE, False)], ids=["bought", "another"])
+def test_a_fill_whose_buyer_is_under_an_order(asset, expected, monkeypatch):
+    world = venue.listed()
+    freeze = by_authority(power=Power.FREEZE, account=account("carol"), asset=asset, catches_later=True)
+    world.do([venue.ask("alice", 1, 100), freeze], "alice", "regulator", "court")
+    assert is_surcharged(monkeypatch, world, venue.bid("carol", 1, 100), "carol") == expected
+
+
+@pytest.mark.parametrize(("name", "reason"), [("alice", "ok"), ("bob", "not_a_participant")])
+def test_a_cancellation_of_a_trading_order_by_a_third_party(name, reason, monkeypatch):
+    world = venue.listed()
+    world.do(order := venue.ask("alice", 1, 100), "alice")
+    assert is_surcharged(monkeypatch, world, venue.cancel(order, name), name, reason) == (name == "bob")
+
+
+@pytest.mark.parametrize(
+    ("legs", "is_simple", "charged"), [(4, True, 0), (5, True, 5), (16, True, 16), (17, True, 0), (5, False, 0)]
+)
+def test_a_simple_settlement_pays_for_5_to_16_legs(legs, is_simple, charged):
+    """More legs are charged to the block's budget for tasks."""
+    trade = matched(world := founded(), [leg("alice", "bob", BOND, 1)] * legs)
+    block = world.place
+    block.effort.begin(10**9, is_simple=is_simple)
+    charge_legs(block.effort, state(world, trade))
+    assert [block.effort.has_room(10**9 - charged * LEG_WORK + more) for more in (0, 1)] == [True, False]
 
 
 @pytest.mark.parametrize("has_charge", [False, True])
@@ -66,13 +103,14 @@ def test_an_imported_trade_that_was_due_by_the_record_date_of_interest(settle_da
     assert is_surcharged(monkeypatch, world, [affirm(made, "bob"), settle(made.id, "bob")], "bob") == expected
 
 
-@pytest.mark.parametrize("is_pending", [False, True])
-def test_an_affirmation_of_a_side_while_another_firms_trades_get_new_keys(is_pending, monkeypatch):
+@pytest.mark.parametrize(("is_pending", "own", "expected"), [(False, "S", False), (True, "S", True), (True, "", False)])
+def test_an_affirmation_of_a_side_while_another_firms_trades_get_new_keys(is_pending, own, expected, monkeypatch):
     """A backlog of one block keeps the new keys waiting."""
     world = with_venue(due_per_block=1)
     desk = world.open("carol", "desk")
-    world.do([sale(), *(replace(sale(own), by=desk) for own in "ABC")], "alice", "desk")
+    made = replace(sale(), own_reference=own)
+    world.do([made, *(replace(sale(each), by=desk) for each in "ABC")], "alice", "desk")
     register(world, "desk", desk, "carol")
     if not is_pending:
         world.pass_days(0.001)
-    assert is_surcharged(monkeypatch, world, affirm(sale(), "bob"), "bob") == is_pending
+    assert is_surcharged(monkeypatch, world, affirm(made, "bob"), "bob") == expected
