@@ -12,7 +12,7 @@ from p2pledger.market.features.settlement.queue.rows import queued_trade
 from p2pledger.market.features.settlement.rows import legs_of
 from p2pledger.market.features.settlement.settling.validation import validate_instruction
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.market.credit import CommitUnits
+from p2pledger.primitives.market.credit import CommitUnits, ReserveUnits
 from p2pledger.primitives.market.fails import AllowPartial, SetPriority, SettlePart
 from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
@@ -217,6 +217,14 @@ def test_a_lock_takes_the_committed_units_first():
     world, report = with_venue(), venue_trade()
     world.do([CommitUnits(ALICE, SSE, BOND, 7), report, lock(report.id, "alice")], "alice", "sse")
     assert world.free("alice", BOND) == 993
+
+
+@pytest.mark.parametrize(("committed", "expected"), [(7, "ok"), (6, "not_permitted")])
+def test_an_earlier_trade_needs_no_free_units_for_its_committed_ones(committed, expected):
+    world = with_venue()
+    world.do([ReserveUnits(SSE, ALICE, BOND, committed), venue_trade()], "sse")
+    later = matched(world, dvp(quantity=1_000 - committed), settle_day=DUE + 1)
+    assert locking(world, later, "bob") == expected
 
 
 def test_a_lock_takes_a_trade_out_of_the_queue():

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.market.features.settlement.unusual import charge_legs
+from p2pledger.market.features.settlement.settling.rules import SettleRule
 from p2pledger.primitives.chain.work import LEG_WORK
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.orders import Power
@@ -64,7 +64,7 @@ def test_a_simple_settlement_pays_for_5_to_16_legs(legs, is_simple, charged):
     trade = matched(world := founded(), [leg("alice", "bob", BOND, 1)] * legs)
     block = world.place
     block.effort.begin(10**9, is_simple=is_simple)
-    charge_legs(block.effort, state(world, trade))
+    SettleRule().execute(world.books, settle(trade, "bob"), block)
     assert [block.effort.has_room(10**9 - charged * LEG_WORK + more) for more in (0, 1)] == [True, False]
 
 
