@@ -77,9 +77,9 @@ def test_a_firm_books_a_block_that_its_sender_has_allocated_to_another_party():
 
 
 def test_a_firm_books_a_block_after_both_firms_have_booked_an_allocation():
-    world, block = market(), report()
-    send(world, block, allocated(block), *pair(PIECE, "T/1", own="PIECE"), sold := sale(SALE, "T"))
-    assert state(world, sold.id).pair == block.id
+    world, block, halves = market(), sale(SALE, "T"), pair(PIECE, "T/1", own="PIECE")
+    send(world, block, affirmation(block, "b"), allocated(block), *halves, bought := purchase(SALE, "T"))
+    assert statuses(world, *halves, bought) == ["linked"] * 3
 
 
 def test_the_booking_of_a_block_reaches_an_allocation_that_has_settled_in_part():

@@ -8,13 +8,16 @@ from p2pledger.market.features.settlement.rows import Settlement
 from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.market.features.settlement.upgrades.retry_lists import Blocked, Waiting
 from p2pledger.market.holdings.due import DueKind
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
+from p2pledger.primitives.market.credit import EndLimit, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Affirm
-from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, carry_out
+from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, carry_out, reorganise
 from tests.market.features.settlement.denials import deny
 from tests.market.features.settlement.fails import run
 from tests.market.features.settlement.schedule import scheduled
 from tests.market.features.settlement.written_trades import (
+    ACCOUNTS,
     SALE,
     SSE,
     affirmation,
@@ -42,6 +45,7 @@ from tests.market.features.settlement.written_trades import (
     verdict,
     wait,
 )
+from tests.market.market_world import SHARE, account
 from tests.market.trading import TODAY, at, state
 
 BILLED = f"{SALE}, c>sse 3"
@@ -71,6 +75,16 @@ def test_a_side_finds_a_trade_that_the_pass_has_not_reached_by_its_whole_trade_k
     assert listed(world) == []
     send(world, sold := sale(SALE, "T"))
     assert status(world, sold) == expected
+
+
+def test_it_finds_that_trade_by_the_security_from_before_a_merger(monkeypatch):
+    world, merger = market(7), MANDATORY["merger"]
+    world.do(Issue(merger.outturns[0].asset, account("issuer"), 100_000), "issuer")
+    send(world, fill := report(priced(700, 7), **LATER))
+    reorganise(world, merger)
+    delay_upgrade(world, monkeypatch)
+    send(world, sold := sale(priced(700, 7), "T", **LATER))
+    assert state(world, sold.id).pair == fill.id
 
 
 @pytest.mark.parametrize(
@@ -129,6 +143,15 @@ def test_the_client_that_a_side_stated_under_version_8_counts_before_the_pass_re
     world.rules_version = 10
     send(world, purchase(f"a>{buyer} 6 shares, {buyer}>a 600"))
     assert status(world, sold) == expected
+
+
+@pytest.mark.parametrize(("has_ended", "expected"), [(False, "over_limit"), (True, "ok")])
+def test_under_version_8_only_an_active_limit_on_the_named_account_stops_the_choice_of_another(has_ended, expected):
+    """An open trade still uses the limit."""
+    world, limit = market(8), (ACCOUNTS["b"], ACCOUNTS["a/1"], LimitKind.COUNTERPARTY, SHARE)
+    named, chosen = (f"{seller}>b 6 shares, b>{seller} 600" for seller in ("a/1", "a/2"))
+    send(world, SetLimit(*limit, 100), report(named), *[EndLimit(*limit)] * has_ended, purchase(named))
+    assert verdict(world, sale(chosen)) == expected
 
 
 def test_the_upgrade_does_not_free_a_lapsed_side_to_match():
@@ -276,7 +299,7 @@ def test_a_trade_from_the_first_block_of_the_queue_never_joins_the_earlier_lists
     run(world, at(TODAY + 1, 9))
     assert state(world, made.id).settlement is Settlement.FAILING
     send(world, hold(made, "a", False))
-    assert not any(world.books.rows(Waiting))
+    assert scheduled(world, DueKind.RETRY_FUNDED) == []
 
 
 def test_nor_does_an_earlier_trade_that_has_joined_the_queue():

@@ -13,10 +13,12 @@ from p2pledger.market.features.settlement.trade.obstacles import (
     unfunded_leg_of,
 )
 from p2pledger.market.rule import Refused
-from p2pledger.primitives.market.credit import EndLimit, LimitKind, SetLimit
+from p2pledger.primitives.market.changes import ExpelMember
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.netting import JoinMarket
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
+from tests.market.features.governance.council import enact
 from tests.market.features.settlement.fails import run
 from tests.market.features.settlement.written_trades import (
     ACCOUNTS,
@@ -24,6 +26,7 @@ from tests.market.features.settlement.written_trades import (
     SALE,
     hold,
     instruction,
+    listed,
     market,
     open_desk,
     pair,
@@ -40,7 +43,7 @@ from tests.market.features.settlement.written_trades import (
     verdict,
     wait,
 )
-from tests.market.market_world import CASH, SHARE
+from tests.market.market_world import CASH, SHARE, account
 from tests.market.trading import TODAY, at, state
 
 FROM_DESK = "desk>b 6 shares, b>desk 600"
@@ -84,16 +87,6 @@ def test_a_firm_delivers_from_another_own_account_unless_that_loses_a_membership
     assert status(world, sold) == expected
 
 
-@pytest.mark.parametrize(("has_ended", "expected"), [(False, "waiting"), (True, "matched")])
-def test_a_limit_that_has_ended_does_not_stop_the_choice_of_another_account(has_ended, expected):
-    """An open trade still uses the limit."""
-    world, limit = market(), (ACCOUNTS["b"], ACCOUNTS["a"], LimitKind.COUNTERPARTY, SHARE)
-    open_desk(world, "a")
-    send(world, SetLimit(*limit, 6), report(), *[EndLimit(*limit)] * has_ended)
-    send(world, purchase(otc=True), sold := side("desk", "b", FROM_DESK, otc=True))
-    assert status(world, sold) == expected
-
-
 @pytest.mark.parametrize(("ms", "payers"), [(0, []), (1, ["b"])])
 def test_a_side_that_came_by_the_cut_off_does_not_pay_when_a_task_matches_it_later(ms, payers):
     world, limit = market(has_penalties=True), (ACCOUNTS["b"], ACCOUNTS["a"], LimitKind.COUNTERPARTY, SHARE)
@@ -105,6 +98,15 @@ def test_a_side_that_came_by_the_cut_off_does_not_pay_when_a_task_matches_it_lat
     assert status(world, sold) == "matched"
     run(world, at(TODAY + 1, 17))
     assert [NAMES[row.debtor] for _, row in world.books.rows(Penalty)] == payers
+
+
+def test_a_side_whose_customer_is_expelled_while_a_limit_stops_it_keeps_waiting():
+    world, limit = market(), (ACCOUNTS["b"], ACCOUNTS["a"], LimitKind.COUNTERPARTY, SHARE)
+    send(world, SetLimit(*limit, 1), bought := purchase(), sold := sale("a/1>b 6 shares, b>a/1 600"))
+    enact(world, ExpelMember(account("customer-a1")))
+    send(world, SetLimit(*limit, 6))
+    wait(world, 16)
+    assert statuses(world, bought, sold) == ["waiting", "waiting"]
 
 
 # Reports
@@ -122,6 +124,13 @@ def test_a_report_is_in_doubt_about_the_first_pair_with_its_reference():
     world, halves = market(), [*pair(priced(601), "T", own="1"), *pair(priced(602), "T", own="2")]
     send(world, *halves, fill := report())
     assert state(world, fill.id).conflict == min(halves[0].id, halves[2].id)
+
+
+def test_a_report_in_doubt_is_listed_only_if_it_has_a_reference():
+    world, named, unnamed = market(), report(), report(SALE, "")
+    send(world, *pair(own="1"), *pair(own="2"), named, unnamed)
+    assert statuses(world, named, unnamed) == ["in doubt", "in doubt"]
+    assert (named.id in listed(world), unnamed.id in listed(world)) == (True, False)
 
 
 def test_a_second_side_with_a_reports_reference_stays_as_it_is():

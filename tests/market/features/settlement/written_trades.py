@@ -6,6 +6,7 @@ today at 14:00, unless they name other terms.
 
 import hashlib
 from dataclasses import replace
+from functools import cache
 
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement.matching import rekeying
@@ -188,14 +189,17 @@ def upgrade(world, rules_version=NEWEST_RULES):
     wait(world, 1)
 
 
-def delay_upgrade(world, monkeypatch, blocks=3):
-    """Begin the newest rules with the next block. For so many blocks, their passes reach only unrelated payments."""
+def delay_upgrade(world, monkeypatch):
+    """Begin the newest rules with the next block. For three blocks, their passes reach only unrelated payments."""
     monkeypatch.setattr(rekeying, "PAGE_ROWS", 1)
-    send(world, [instruction("c", "", "c>tax 1", number=number) for number in _LOWEST_IDENTIFIERS[:blocks]])
+    send(world, _first_payments())
     world.rules_version = NEWEST_RULES
 
 
-_LOWEST_IDENTIFIERS = sorted(range(1_000), key=lambda number: instruction("c", "", "c>tax 1", number=number).id)
+@cache
+def _first_payments():
+    payments = (instruction("c", "", "c>agent 1", number=number, settle_day=TODAY + 9) for number in range(500))
+    return sorted(payments, key=lambda each: each.id)[:3]
 
 
 def split_shares(world):
