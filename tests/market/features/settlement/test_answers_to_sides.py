@@ -11,7 +11,6 @@ from p2pledger.market.features.settlement.rows import IsoReason, Settlement, Sit
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import KeepInstruction
-from tests.market.execution.surcharged_paths import watch_paths
 from tests.market.features.settlement.fails import run
 from tests.market.features.settlement.schedule import scheduled
 from tests.market.features.settlement.written_trades import (
@@ -22,6 +21,7 @@ from tests.market.features.settlement.written_trades import (
     cancellations,
     correction,
     instruction,
+    is_surcharged,
     legs_text,
     market,
     open_desk,
@@ -221,10 +221,7 @@ def test_an_instruction_that_was_affirmed_under_version_7_stays_a_rival():
 def test_the_comparison_with_it_bears_the_surcharge(buyer, expected, monkeypatch):
     world, other = affirmed_by_account(), instruction("a", buyer, f"a>{buyer} 7 shares, {buyer}>a 800")
     send(world, other)
-    charged = []
-    watch_paths(monkeypatch, lambda is_surcharged, *_: charged.append(is_surcharged))
-    send(world, affirmation(other, buyer))
-    assert charged == [expected]
+    assert is_surcharged(world, affirmation(other, buyer), monkeypatch) == expected
 
 
 @pytest.mark.parametrize(("ms", "expected"), [(-1, "ok"), (0, "retired")])

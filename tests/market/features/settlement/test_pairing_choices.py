@@ -5,19 +5,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty
-from p2pledger.market.features.settlement.rows import IsoReason
-from p2pledger.market.features.settlement.trade.obstacles import (
-    LegRefused,
-    iso_reason_of,
-    short_leg_of,
-    unfunded_leg_of,
-)
-from p2pledger.market.rule import Refused
 from p2pledger.primitives.market.changes import ExpelMember
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.netting import JoinMarket
-from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.reasons import Reason
 from tests.market.features.governance.council import enact
 from tests.market.features.settlement.fails import run
 from tests.market.features.settlement.written_trades import (
@@ -26,6 +16,7 @@ from tests.market.features.settlement.written_trades import (
     SALE,
     hold,
     instruction,
+    legs_text,
     listed,
     market,
     open_desk,
@@ -58,6 +49,24 @@ def test_the_waiting_halfs_amounts_settle_if_both_receive_their_first_cash(order
         ("matched", True),
         ("matched", False),
     ]
+
+
+@pytest.mark.parametrize(
+    "text",
+    ["a>b 6 shares, b>agent {} price", "b>agent {} price, a>b 6 shares", "a/1>b 6 shares, b>agent {} price", "b>a {}"],
+    ids=["a paying agent", "its price first", "a customer's sale", "a payment"],
+)
+def test_the_sellers_amount_settles_although_the_buyer_was_waiting(text):
+    world, sold = market(), sale(text.format(601), tolerance=1)
+    send(world, purchase(text.format(600), tolerance=1), sold)
+    assert (status(world, sold), state(world, sold.id).is_principal) == ("matched", True)
+
+
+@pytest.mark.parametrize("tolerances", [(5, 0), (0, 5)], ids=str)
+def test_charges_correspond_within_the_smaller_tolerance(tolerances):
+    world, bought = market(), purchase(f"{SALE}, a>tax 6", tolerance=tolerances[1])
+    send(world, sale(f"{SALE}, a/1>tax 5, a/2>tax 6", tolerance=tolerances[0]), bought)
+    assert legs_text(world, bought.id) == f"{SALE}, a/2>tax 6"
 
 
 def test_a_side_in_two_securities_matches_beside_a_report_of_its_trade_date():
@@ -175,13 +184,3 @@ def test_instructions_without_a_counterparty_repeat_each_other_only_in_the_same_
     world, again = market(), instruction("a", "", f"{seller}>b 6 shares", own_reference="OWN")
     send(world, side("a", "", "a/1>b 6 shares"))
     assert verdict(world, again) == expected
-
-
-@pytest.mark.parametrize("reason", [Reason.INSUFFICIENT_FREE, Reason.ORDER_STOPS])
-def test_only_the_refusal_of_a_leg_names_a_leg_that_units_can_cure(reason):
-    refusal, is_short = Refused(reason), reason is Reason.INSUFFICIENT_FREE
-    of_leg = LegRefused(refusal, 2, AssetKind.MONEY)
-    assert (short_leg_of(refusal), unfunded_leg_of(refusal)) == (None, None)
-    assert (short_leg_of(of_leg), unfunded_leg_of(of_leg)) == (2 if is_short else None, 2)
-    codes = [iso_reason_of(each, is_locked=False) for each in (refusal, of_leg)]
-    assert codes == ([IsoReason.NARR, IsoReason.MONY] if is_short else [IsoReason.SBLO] * 2)

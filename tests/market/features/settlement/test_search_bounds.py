@@ -11,7 +11,9 @@ from p2pledger.market.features.settlement.search.match_index import Search
 from p2pledger.market.features.settlement.trade import trade_keys
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from tests.market.features.settlement.written_trades import (
+    ACCOUNTS,
     SALE,
     SSE,
     instruction,
@@ -29,7 +31,7 @@ from tests.market.features.settlement.written_trades import (
     verdict,
     wait,
 )
-from tests.market.market_world import founded
+from tests.market.market_world import SHARE, founded
 from tests.market.trading import dvp, instruct, state
 
 BILLED = f"{SALE}, c>sse 3"
@@ -137,6 +139,17 @@ def test_a_continued_search_matches_only_a_side_that_still_waits(meanwhile, expe
     send(world, purchase(own="DOUBTED"), further, report(), sold, *meanwhile)
     wait(world, 3)
     assert statuses(world, sold, further) == expected
+
+
+def test_a_continued_search_that_a_limit_stops_changes_neither_side(monkeypatch):
+    monkeypatch.setattr(placing, "MAX_BARRED", 1)
+    world, terms = market(), {"otc": True, "tolerance": 5}
+    halves = purchase(priced(601), **terms), sale("a/1>b 6 shares, b>a/1 600", "S", **terms)
+    limit = SetLimit(ACCOUNTS["b"], ACCOUNTS["a"], LimitKind.COUNTERPARTY, SHARE, 6)
+    send(world, limit, purchase(own="DOUBTED"), halves[0], report(), halves[1])
+    before = [state(world, each.id) for each in halves]
+    wait(world, 3)
+    assert [state(world, each.id) for each in halves] == before
 
 
 # The reason of a mismatch

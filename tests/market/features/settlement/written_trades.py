@@ -28,6 +28,7 @@ from p2pledger.primitives.market.instructions import (
 )
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from tests.market.days import market as days
+from tests.market.execution.surcharged_paths import watch_paths
 from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise
 from tests.market.features.settlement.fails import run
 from tests.market.market_world import BOND, CASH, SHARE, account, opened
@@ -170,6 +171,15 @@ def answer(world, transaction, at_ms=None):
 
 def verdict(world, transaction, at_ms=None):
     return answer(world, transaction, at_ms)[0]
+
+
+def is_surcharged(world, operation, monkeypatch):
+    """Execute a simple transaction, which must succeed, and return whether it has borne the surcharge."""
+    answers = []
+    watch_paths(monkeypatch, lambda is_charged, *_: answers.append(is_charged))
+    send(world, operation)
+    [is_charged] = answers
+    return is_charged
 
 
 def open_desk(world, firm=None):
