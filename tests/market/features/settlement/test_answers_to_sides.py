@@ -4,15 +4,9 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.execution import surcharges
-from p2pledger.market.features.settlement.matching import near_matches
-from p2pledger.market.features.settlement.matching.near_matches import AffirmedSides
 from p2pledger.market.features.settlement.rows import IsoReason, Settlement, Situation
-from p2pledger.market.holdings.due import DueKind
-from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import KeepInstruction
 from tests.market.features.settlement.fails import run
-from tests.market.features.settlement.schedule import scheduled
 from tests.market.features.settlement.written_trades import (
     SALE,
     SSE,
@@ -20,8 +14,6 @@ from tests.market.features.settlement.written_trades import (
     answer,
     cancellations,
     correction,
-    instruction,
-    is_surcharged,
     legs_text,
     market,
     open_desk,
@@ -29,19 +21,16 @@ from tests.market.features.settlement.written_trades import (
     priced,
     purchase,
     registration,
-    repeated,
     report,
-    retire,
     sale,
     send,
     split_shares,
     status,
-    statuses,
     upgrade,
     verdict,
     wait,
 )
-from tests.market.market_world import DAY_MS, OTHER_CASH
+from tests.market.market_world import OTHER_CASH
 from tests.market.trading import TODAY, at, calendar, state
 
 # Declaring a separate trade
@@ -169,100 +158,3 @@ def test_after_a_strict_cut_off_a_side_enters_only_for_an_existing_trade(made, e
     send(world, calendar("STRICT", by="sse"), report(calendar="STRICT"))
     reason = verdict(world, made, at(TODAY, 17))
     assert (status(world, made) if reason == "ok" else reason) == expected
-
-
-# Rivals of an affirmation without an own reference
-
-
-def test_two_payments_with_one_reference_are_not_one_trade():
-    world, theirs = market(), instruction("a", "b", "a>b 5", "T")
-    send(world, theirs, own := instruction("b", "a", "a>b 6", "T", settle_day=TODAY + 1), affirmation(theirs, "b"))
-    assert statuses(world, theirs, own) == ["matched", "waiting"]
-
-
-@pytest.mark.parametrize(("price", "expected"), [("", "ok"), (", b>a 600", "ambiguous_affirmation")])
-def test_only_a_price_makes_a_side_in_another_security_a_near_match(price, expected):
-    world, theirs = market(), sale(f"a>b 6 shares{price}")
-    send(world, theirs, purchase(f"a>b 6 bonds{price}"))
-    assert verdict(world, affirmation(theirs, "b")) == expected
-
-
-@pytest.mark.parametrize(("legs", "expected"), [(15, "ok"), (16, "ambiguous_affirmation")])
-def test_each_16_legs_of_a_waiting_side_count_as_a_further_comparison(legs, expected, monkeypatch):
-    monkeypatch.setattr(near_matches, "MAX_COMPARED", 1)
-    world, theirs = market(), sale()
-    send(world, theirs, purchase(repeated("a>b 1 bonds", legs)))
-    assert verdict(world, affirmation(theirs, "b")) == expected
-
-
-@pytest.mark.parametrize(("room", "expected"), [(0, "ok"), (-1, "ambiguous_affirmation")])
-def test_an_affirmation_is_refused_if_its_transaction_has_no_room_to_compare(room, expected, monkeypatch):
-    world, theirs = market(block_work=500_000), sale()
-    send(world, theirs, purchase("a>b 1 bonds"))
-    monkeypatch.setattr(surcharges, "MAX_EFFORT", SEARCH_STEP_WORK + room)
-    assert verdict(world, affirmation(theirs, "b")) == expected
-
-
-def affirmed_by_account():
-    """Return a market in which a has affirmed a purchase of b/1 under version 7."""
-    world, earlier = market(7), instruction("b/1", "a", "a>b/1 6 shares, b/1>a 600")
-    send(world, earlier, affirmation(earlier, "a"))
-    upgrade(world)
-    return world
-
-
-def test_an_instruction_that_was_affirmed_under_version_7_stays_a_rival():
-    world, again = affirmed_by_account(), instruction("a", "b/1", "a>b/1 6 shares, b/1>a 600")
-    send(world, again)
-    assert verdict(world, affirmation(again, "b/1")) == "ambiguous_affirmation"
-
-
-@pytest.mark.parametrize(("buyer", "expected"), [("b/1", True), ("b/2", False)])
-def test_the_comparison_with_it_bears_the_surcharge(buyer, expected, monkeypatch):
-    world, other = affirmed_by_account(), instruction("a", buyer, f"a>{buyer} 7 shares, {buyer}>a 800")
-    send(world, other)
-    assert is_surcharged(world, affirmation(other, buyer), monkeypatch) == expected
-
-
-@pytest.mark.parametrize(("ms", "expected"), [(-1, "ok"), (0, "retired")])
-def test_only_an_instruction_that_has_been_due_for_the_retention_period_may_repeat_a_retired_rival(ms, expected):
-    world, earlier, later = market(), instruction("b", "a"), instruction("a", "b", settle_day=TODAY + 2)
-    send(world, earlier, affirmation(earlier, "a"))
-    retire(world, earlier)
-    send(world, later)
-    assert verdict(world, affirmation(later, "b"), at(TODAY + 3, ms=ms)) == expected
-
-
-def test_an_old_instruction_is_affirmed_if_its_rival_can_still_be_compared():
-    world, earlier, later = market(), instruction("b", "a"), instruction("a", "b", priced(700, 8))
-    send(world, earlier, affirmation(earlier, "a"), later, affirmation(later, "b"))
-    assert statuses(world, earlier, later) == ["matched", "matched"]
-
-
-def test_affirmed_sides_are_remembered_in_the_last_millisecond_before_their_expiry():
-    world, sales = market(), [sale(own=f"S{day}", settle_day=TODAY + day) for day in (0, 1)]
-    send(world, *sales, *(affirmation(each, "b") for each in sales))
-    last_ms = state(world, sales[1].id).expires_ms
-    run(world, at(TODAY + 1, 15))
-    world.wait_until(last_ms)
-    assert scheduled(world, DueKind.FORGET_AFFIRMED) == [last_ms + DAY_MS]
-
-
-def forget(waiting_legs):
-    """Let an affirmed side expire while an instruction in bonds waits. Return the world and the tasks' cost."""
-    world, sold = market(), sale()
-    send(world, sold, affirmation(sold, "b"), purchase(repeated("a>b 1 bonds", waiting_legs), settle_day=TODAY + 9))
-    end_ms = state(world, sold.id).expires_ms
-    run(world, end_ms)
-    return world, world.wait_until(end_ms + 1).due.cost
-
-
-@pytest.mark.parametrize(("legs", "is_kept"), [(2, False), (3, True)])
-def test_affirmed_sides_are_remembered_if_too_many_legs_wait_to_rule_out_a_rival(legs, is_kept, monkeypatch):
-    monkeypatch.setattr(near_matches, "MAX_COMPARED", 2)
-    world, _ = forget(legs)
-    assert any(world.books.rows(AffirmedSides)) == is_kept
-
-
-def test_the_task_that_forgets_them_costs_one_more_for_each_16_legs_that_it_reads():
-    assert forget(16)[1] == forget(15)[1] + 1

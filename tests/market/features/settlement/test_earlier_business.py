@@ -291,10 +291,11 @@ def test_a_release_in_the_last_minute_schedules_no_check_in_the_past():
     assert min(scheduled(world, DueKind.RETRY_FUNDED)) == world.now_ms
 
 
-def test_a_trade_from_the_first_block_of_the_queue_never_joins_the_earlier_lists():
+@pytest.mark.parametrize("rules_version", [8, 10])
+def test_a_trade_from_the_first_block_of_the_queue_never_joins_the_earlier_lists(rules_version):
     world = market(7)
     send(world, report("a>b 1 bonds", "U"))
-    world.rules_version = 10
+    world.rules_version = rules_version
     made = failing_on_hold(world)
     run(world, at(TODAY + 1, 9))
     assert state(world, made.id).settlement is Settlement.FAILING
