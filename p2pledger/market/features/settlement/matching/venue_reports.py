@@ -188,7 +188,7 @@ def _try_to_take_over(
 def _has_history(books: Books, key: TradeKey, trade: TradeRecord) -> bool:
     """Return whether the firms' trade is anything but a pair of sides to which nothing has happened since its match."""
     row = trade.row
-    is_plain_pair = row.pair and len(trade.sides) == 2 and not row.links
+    is_plain_pair = len(trade.sides) == 2 and not row.links
     awaits_first_attempt = row.is_open and row.due_kind == DueKind.SETTLE
     has_changed = row.is_locked or row.transformed_ms or row.holds or row.cancels
     if not is_plain_pair or not awaits_first_attempt or has_changed:

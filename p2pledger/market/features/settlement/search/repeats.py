@@ -54,7 +54,7 @@ def require_equal_prices(
         return
     if 2 < operation.leg_count == entered.leg_count <= LEGS_IN_BASE_COST:
         new = set(operation.legs) - {Leg(x.giver, x.taker, x.asset, x.amount) for x in legs_of(books, identifier)}
-        if new and new <= omitted_payments(operation) and new & private_prices(operation):
+        if new <= omitted_payments(operation) and new & private_prices(operation):
             raise Refused(Reason.TERMS_DIFFER, "another price: give this fill its own reference")
 
 

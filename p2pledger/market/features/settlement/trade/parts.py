@@ -230,19 +230,18 @@ def pass_consent(books: Books, identifier: bytes, row: InstructionRow, side: byt
 
 
 def greatest_part(
-    books: Books, identifier: TradeId, row: InstructionRow, trade: SplittableTrade, block: BlockContext | None = None
+    books: Books, identifier: TradeId, row: InstructionRow, trade: SplittableTrade, block: BlockContext
 ) -> int:
     """Return the largest quantity, less than all, for which every deliverer has its exact share free or committed.
 
-    With ``block``, units reserved for debts do not count.
+    Units reserved for debts do not count.
     """
     given: dict[tuple[bytes, bytes], int] = {}
     for leg in legs_to_fund(trade.legs).values():
         given[leg.giver, leg.asset] = given.get((leg.giver, leg.asset), 0) + leg.amount
     most, committed = trade.delivery.amount - 1, committed_to(books, identifier, row)
     for (deliverer, asset), needed in given.items():
-        free = books.holding(asset, deliverer).free if block is None else unreserved(books, block, deliverer, asset)
-        free -= allocated(books, deliverer, asset)
+        free = unreserved(books, block, deliverer, asset) - allocated(books, deliverer, asset)
         most = min(most, trade.delivery.amount * (free + committed.get((deliverer, asset), 0)) // needed)
     return most
 
