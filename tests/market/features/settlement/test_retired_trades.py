@@ -61,10 +61,11 @@ def test_a_side_repeats_a_retired_fill_only_if_it_has_read_all_equal_ones(limit,
     assert verdict(world, sale(venue=SSE)) == expected
 
 
-def test_a_side_with_a_paying_agent_is_not_in_doubt_about_a_retired_trade_at_another_price():
+@pytest.mark.parametrize(("units", "expected"), [(6, "in doubt"), (7, "waiting")])
+def test_after_the_upgrade_a_side_with_a_paying_agent_may_repeat_a_retired_trade_at_any_price(units, expected):
     world = with_retired(report(), rules_version=9)
-    send(world, sold := sale("a>b 6 shares, b>agent 700 price"))
-    assert status(world, sold) == "waiting"
+    send(world, sold := sale(f"a>b {units} shares, b>agent 700 price"))
+    assert status(world, sold) == expected
 
 
 def test_a_side_with_a_retired_pairs_reference_is_not_affirmed():
