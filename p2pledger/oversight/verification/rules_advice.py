@@ -32,6 +32,7 @@ RISKS: Final = {
     Gate.PRIVATE_IDENTIFIERS: "A member that guesses the reference and terms of a trade or order can confirm it.",
     Gate.FORMER_KEYS: "A key that was rotated out in another directory can be given to an account again.",
     Gate.BOUNDS_DECIDE_NOTHING: "A default that is declared before the day's price can cost creditors their claims.",
+    Gate.ARREARS_IN_AGREED_UNITS: "A split changes a late forward's penalty, and a spin-off lets a lender call a loan.",
     Gate.CLOSURES_EXTEND_FAILS: "A failing trade can expire a day early after a closure that was announced ahead.",
     Gate.SOVEREIGN_DEBT_BY_CFI: "A government bond that its market has not categorised pays twice the penalty rate.",
     Gate.CLOSURES_KEEP_RANK: "A queued trade loses its rank if its day is closed before its retry.",

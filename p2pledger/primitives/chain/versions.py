@@ -269,6 +269,7 @@ class Gate(Enum):
         "Debt whose CFI code shows a public issuer or guarantor pays the sovereign penalty rate.",
     )
     RESERVED_PERMISSION_NAMES = 10, "A new permission cannot be named like the status of an instruction."
+    ARREARS_IN_AGREED_UNITS = 10, "No corporate action changes a forward seller's penalty or a lender's missed tranche."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

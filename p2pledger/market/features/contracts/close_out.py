@@ -35,6 +35,7 @@ from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.observed import NOTHING, Observed, UnnamedValue
 from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.features.contracts.income import late_income
+from p2pledger.market.features.contracts.lateness import GraceTerms
 from p2pledger.market.features.contracts.proceeds import with_proceeds
 from p2pledger.market.features.contracts.rows import (
     ContractRow,
@@ -102,7 +103,28 @@ def _outstanding(
     return row.in_present_units(books, found, block)
 
 
-def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
+def _unpaid_by_lender(
+    books: Books, block: BlockContext, row: ContractRow, sign: int, asset: bytes, grace: Mapping[bytes, GraceTerms]
+) -> int:
+    """Return a lender's late payment with its penalty, in 10^-18 of the units that the terms count.
+
+    ``row`` has the penalties added, and ``sign`` is 1 if its side ``by`` lends. The result is not positive if the
+    borrower is late.
+    """
+    if block.has(Gate.ARREARS_IN_AGREED_UNITS) and row.deliveries:
+        # The open payments may be outturns in several assets, from which the agreed units cannot be recovered.
+        lender = row.terms.by if sign > 0 else row.terms.other
+        units = sum(each.total for each in row.deliveries if each.payer == lender)
+        return grace[lender].with_penalty(units) * unit_of(books, asset)
+    unpaid = -sign * row.owed_to_by()[asset] * unit_of(books, asset)
+    for change in changes_since(books, asset, row.basis_ms) if row.basis_ms else ():
+        unpaid = unpaid // change.kept if change.kept else 0
+    return unpaid if len(row.owed) == 1 else 0
+
+
+def set_off(
+    books: Books, block: BlockContext, row: ContractRow, contract: Contract, grace: Mapping[bytes, GraceTerms]
+) -> State | None:
     """Return a loan's state after deducting the lender's overdue payment from the principal and the next instalments.
 
     This replaces a close-out, with which a lender could force early repayment just by not paying out a tranche. Return
@@ -112,10 +134,8 @@ def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
     if terms.contractType not in LOANS or not _has_begun(row, contract, state) or contract.due_after(state) is None:
         return None
     paid_in = terms.settlementCurrency or terms.currency
-    unpaid = -contract.sign * row.owed_to_by()[asset_id(paid_in)] * unit_of(books, asset_id(paid_in))
-    for change in changes_since(books, asset_id(paid_in), row.basis_ms) if row.basis_ms else ():
-        unpaid = unpaid // change.kept if change.kept else 0  # The principal is in the units of the terms.
-    if unpaid <= 0 or len(row.owed) > 1:
+    unpaid = _unpaid_by_lender(books, block, row, contract.sign, asset_id(paid_in), grace)
+    if unpaid <= 0:
         return None
     factor = state.notional_factor
     if paid_in != terms.currency:

@@ -234,7 +234,7 @@ def _collect(books: Books, block: BlockContext, row: ContractRow, contract: Cont
         each.account: grace_terms_of(contract.terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks
     }
     is_prepaid = _is_prepaid(books, row, contract)
-    charged = row.owing(block, with_penalties(books, row, contract.terms, grace))
+    charged = row.owing(block, with_penalties(books, block, row, contract.terms, grace))
     secured = [
         each for each in charged.owed if is_prepaid or grace[each.payer].is_grace_over or has_matured(books, each.asset)
     ]
@@ -257,7 +257,7 @@ def _collect(books: Books, block: BlockContext, row: ContractRow, contract: Cont
     row = replace(row, clocks=tuple([replace(each, is_stopped=each.account not in late) for each in row.clocks]))
     if is_assigned:
         row = replace(row, owed=unconverted)
-    if over and (state := set_off(books, charged, contract)) is not None:
+    if over and (state := set_off(books, block, charged, contract, grace)) is not None:
         books.roll_back_to(mark)
         _wait(books, block, row.terms.id, replace(row, state=state.encode()), contract)
     elif over:

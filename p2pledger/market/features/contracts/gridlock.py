@@ -106,7 +106,7 @@ def _charged(books: Books, block: BlockContext, row: ContractRow) -> ContractRow
     terms = row.decoded_terms()
     calendar = calendar_of(books, terms)
     grace = {each.account: grace_terms_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
-    return row.owing(block, with_penalties(books, row, terms, grace))
+    return row.owing(block, with_penalties(books, block, row, terms, grace))
 
 
 def _make(books: Books, block: BlockContext, movements: list[Movement]) -> None:

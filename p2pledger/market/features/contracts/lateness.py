@@ -20,6 +20,7 @@ from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.rows import (
     Clock,
     ContractRow,
+    Owed,
 )
 from p2pledger.market.features.contracts.terms import (
     RETRY_MS,
@@ -66,7 +67,9 @@ def grace_terms_of(terms: Terms, owed_at: int, today: int) -> GraceTerms:
     return GraceTerms(today >= day_of(grace), today >= day_of(last), penalty)
 
 
-def with_penalties(books: Books, row: ContractRow, terms: Terms, grace: Mapping[bytes, GraceTerms]) -> Counter[bytes]:
+def with_penalties(
+    books: Books, block: BlockContext, row: ContractRow, terms: Terms, grace: Mapping[bytes, GraceTerms]
+) -> Counter[bytes]:
     """Return the open payments with each payer's penalty, signed as in ``ContractRow.owed_to_by``.
 
     The seller under a forward pays in money, on the agreed price of the late units. Other arrears bear it in kind,
@@ -75,17 +78,35 @@ def with_penalties(books: Books, row: ContractRow, terms: Terms, grace: Mapping[
     amounts, legs = row.owed_to_by(), dict[bytes, int]()
     if terms.contractType == "FXOUT" and terms.delivers_both_legs:
         legs = {asset_id(terms.currency): terms.notionalPrincipal, asset_id(terms.currency2): terms.notionalPrincipal2}
-    for each in row.owed:
+    arrears = row.owed
+    if block.has(Gate.ARREARS_IN_AGREED_UNITS) and any(each.penalty for each in grace.values()):
+        arrears = _arrears_as_priced(books, row, legs)
+    for each in arrears:
         sign, penalty = -1 if each.payer == row.terms.by else 1, grace[each.payer].penalty
         if not penalty:
             continue
-        monies = [asset for asset in legs if require_asset(books, asset).kind is AssetKind.MONEY]
+        monies = _monies_among(books, legs)
         if monies and each.asset not in monies and legs.get(each.asset):
             value = each.total * unit_of(books, each.asset) * legs[monies[0]] // legs[each.asset]
             amounts[monies[0]] += sign * (value * penalty // ONE // unit_of(books, monies[0]))
         elif not require_asset(books, each.asset).flags & AssetFlag.MATURED:
             amounts[each.asset] += sign * (each.total * penalty // ONE)
     return amounts
+
+
+def _monies_among(books: Books, legs: Mapping[bytes, int]) -> list[bytes]:
+    return [asset for asset in legs if require_asset(books, asset).kind is AssetKind.MONEY]
+
+
+def _arrears_as_priced(books: Books, row: ContractRow, legs: Mapping[bytes, int]) -> tuple[Owed, ...]:
+    """Return the open payments, with a forward seller's agreed units in place of their outturns or redemption money.
+
+    The price in ``legs`` refers to those units. Other contracts have no ``legs``, and keep their open payments.
+    """
+    sold = [each for each in row.deliveries if legs.get(each.asset)]
+    if not sold or not _monies_among(books, legs):
+        return row.owed
+    return (*sold, *(each for each in row.owed if each.payer != sold[0].payer))
 
 
 def is_short(books: Books, asset: bytes, refusal: Refused) -> bool:

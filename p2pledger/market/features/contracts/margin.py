@@ -210,7 +210,7 @@ def _with_penalties(books: Books, block: BlockContext, row: ContractRow, contrac
         return row
     terms, calendar = contract.terms, calendar_of(books, contract.terms)
     grace = {each.account: grace_terms_of(terms, row.owed_at, calendar.day_of(each.time_ms)) for each in row.clocks}
-    return row.owing(block, with_penalties(books, row, terms, grace))
+    return row.owing(block, with_penalties(books, block, row, terms, grace))
 
 
 def note_pledge(books: Books, block: BlockContext, row: ContractRow, account: bytes, asset: bytes, units: int) -> None:

@@ -133,8 +133,8 @@ class ContractRow(PartRow):
     It is 0 if no asset in the terms was ever reorganised.
     """
     deliveries: Annotated[tuple[Owed, ...], since(6)] = ()
-    """The securities among the open payments, in the units that the terms count. Market claims use them
-    (``income.py``).
+    """The securities among the open payments, in the units that the terms count. Market claims
+    (``income.py``), a forward seller's penalty and the deduction of a missed tranche use them.
     """
     signed_ms: Annotated[int, since(7)] = 0
     """The time of the agreement or the exercise, before which no fixing is due."""
