@@ -13,6 +13,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
+from itertools import islice
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.actions.late_sides import with_missed_transformations
@@ -74,7 +75,14 @@ from p2pledger.market.features.settlement.trade.added_charges import (
     note_replacements,
     require_permitted_charges,
 )
-from p2pledger.market.features.settlement.trade.parts import Pieces, allocations_of, is_live, pass_consent
+from p2pledger.market.features.settlement.trade.parts import (
+    MAX_SUCCESSORS,
+    Pieces,
+    allocations_of,
+    is_live,
+    nested_allocations_of,
+    pass_consent,
+)
 from p2pledger.market.features.settlement.trade.record import TradeRecord, load_trade, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import (
     MAX_CANDIDATES,
@@ -83,6 +91,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     UNREPORTED,
     KeyedInstruction,
     TradeKey,
+    add_search_work,
     find_by_terms,
     key_of,
     list_by_terms,
@@ -98,6 +107,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
@@ -169,13 +179,15 @@ def _try_to_take_over(
     """
     if _has_history(books, key, trade):
         return False
-    mark = books.savepoint()
+    mark, affirmed = books.savepoint(), _affirming_accounts(books, trade.id)
     with suppress(Refused):
         halves = _dissolve_pair(books, trade)
         _make_trade(books, block, report)
         if _is_affirmed_by_a_firm(books, key, report.id):
             _link_halves(books, block, key, halves, report.id)
-        row = _with_affirmations(books, block, trade, report.id, legs_of(books, report.id))
+        if not block.has(Gate.EXACT_LINKS):  # A link that changes a half's amounts has cleared its affirmations.
+            affirmed = _affirming_accounts(books, trade.id)
+        row = _with_affirmations(books, block, trade, affirmed, report.id, legs_of(books, report.id))
         if row.is_agreed and len(row.followers) == len(halves):
             put_instruction(books, report.id, row)
             for account in sorted(set(accounts_in(trade.legs))):
@@ -332,7 +344,7 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
     unlist_by_terms(books, terms_key(books, key, trade.row, agreed), trade.id, UNREPORTED)
 
     _unlist_doubt(books, report)
-    trade_row = _with_affirmations(books, block, report, trade.id, agreed)
+    trade_row = _with_affirmations(books, block, report, _affirming_accounts(books, report.id), trade.id, agreed)
     report_row = with_due(books, report.id, replace(report.row, conflict=b""), None, 0)  # It keeps the firms' answers.
     books.put(InstructionRow, report.id, replace(report_row, pair=trade.id, is_principal=False))
     trade_row = replace(trade_row, venue=report.sender, links=trade.row.links + report.id)
@@ -345,17 +357,32 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
 
 def _pass_venue_to_allocations(books: Books, block: BlockContext, key: TradeKey, trade: TradeId, venue: bytes) -> None:
     """Give a trade's allocations its venue, and offer them to the sides that wait for that venue."""
-    for identifier in allocations_of(books, trade):
+    allocations, is_exact = allocations_of(books, trade), block.has(Gate.EXACT_LINKS)
+    if is_exact and allocations:
+        allocations = list(islice(nested_allocations_of(books, trade), MAX_SUCCESSORS))
+        add_search_work(block, len(allocations) * SEARCH_STEP_WORK)
+    for identifier in allocations:
         put_instruction(books, identifier, replace(require_instruction(books, identifier), venue=venue))
         piece = record_of(books, identifier, require_instruction(books, identifier))
-        for side in sides_awaiting(books, block, piece, key).found:
-            offer_trade(books, block, side, identifier)
+        # An allocation to another party is between other firms than its block.
+        if own_key := subject_of(books, identifier, piece.row) if is_exact else key:
+            for side in sides_awaiting(books, block, piece, own_key).found:
+                offer_trade(books, block, side, identifier)
+
+
+def _affirming_accounts(books: Books, identifier: bytes) -> list[bytes]:
+    return [account for account, affirmation in participants_of(books, identifier) if affirmation.affirmed]
 
 
 def _with_affirmations(
-    books: Books, block: BlockContext, source: TradeRecord, trade: TradeId, agreed: Sequence[LegRow]
+    books: Books,
+    block: BlockContext,
+    source: TradeRecord,
+    affirmed: Sequence[bytes],
+    trade: TradeId,
+    agreed: Sequence[LegRow],
 ) -> InstructionRow:
-    """Copy the affirmations of ``source``, a report or a pair, to the open trade that stands for it from now on.
+    """Affirm an open trade for the accounts that have ``affirmed`` its ``source``, a report or a pair.
 
     An affirmation counts only if the trade's ``agreed`` legs take no more from its account, and give it no less.
     Return the trade's row, unwritten.
@@ -366,8 +393,8 @@ def _with_affirmations(
     stated = comparison_legs(books, source.row, source.legs, venue)
     if not row.is_open:
         return row
-    for account, affirmation in list(participants_of(books, source.id)):
-        if not affirmation.affirmed or not _has_same_share(account, wanted, stated):
+    for account in affirmed:
+        if not _has_same_share(account, wanted, stated):
             continue
         if books.row(AffirmationRow, affirmation_key(trade, account)) is not None:
             row = with_affirmation(books, block, trade, row, account)
@@ -384,7 +411,7 @@ def _bar_to_charges(
     books: Books, block: BlockContext, report: TradeRecord, present: Sequence[LegRow], charges: Sequence[LegRow]
 ) -> str:
     """Return why a venue may not add these charges to the ``present`` legs of the firms' trade; empty if it may."""
-    agreeing = {account for account, affirmation in participants_of(books, report.id) if affirmation.affirmed}
+    agreeing = _affirming_accounts(books, report.id)
     if any(each.giver not in agreeing for each in charges):
         return "its trade has matched, and a payer has not authorised the venue"
     try:
