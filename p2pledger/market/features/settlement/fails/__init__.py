@@ -3,6 +3,7 @@
 penalty_rows.py   penalties, mandates and debts
 penalties.py      notes a penalty at each fail, and assesses it after the cut-off
 blame.py          who pays if several sides are short
+barred_sides.py   who pays for a missing permission or eligibility
 late_matching.py  who pays for a late match
 pricing.py        the reference price and the amount
 corrections.py    restates penalties after a corrected price

@@ -30,6 +30,7 @@ from p2pledger.market.conditions.order_effects import rows_over
 from p2pledger.market.conditions.orders import OrderRow
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.features.settlement.credit.usage import commitments_of, committed_to
+from p2pledger.market.features.settlement.fails.barred_sides import is_still_barred
 from p2pledger.market.features.settlement.fails.blame import CoverCheck, checked_holdings, follow_balance, take_checks
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, note_debt
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, day_prefix
@@ -50,7 +51,13 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.timing.outages import is_lost, start_watch, watch_due_ms, with_another_day
 from p2pledger.market.features.settlement.timing.settings import daily_rate, fail_rules_of, open_day
-from p2pledger.market.features.settlement.trade.obstacles import Obstacle, ObstacleKind, owners_of, removal_of
+from p2pledger.market.features.settlement.trade.obstacles import (
+    Obstacle,
+    ObstacleKind,
+    obstacle_of,
+    owners_of,
+    removal_of,
+)
 from p2pledger.market.features.settlement.trade.parts import Allocator
 from p2pledger.market.holdings.backlog import backlog_of
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -375,6 +382,11 @@ def _is_held_up(
         affirmation.held and party_of(account) == party for account, affirmation in participants_of(books, identifier)
     ):
         return False
+    obstacle = obstacle_of(books, identifier) if block.has(Gate.BOUNDS_DECIDE_NOTHING) else None
+    if obstacle and obstacle.cause is ObstacleKind.RULE and obstacle.owner == penalty.debtor:
+        # The backlog may also have delayed the retry after the bar has ended.
+        if is_still_barred(books, block, row, legs_of(books, identifier), obstacle.owner):
+            return False
     for leg in legs_to_fund(legs_of(books, identifier)).values():
         if party_of(leg.giver) == party:
             needed[leg.giver, leg.asset] += leg.amount

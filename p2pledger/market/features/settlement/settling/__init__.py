@@ -12,7 +12,6 @@ The ledger takes these steps by itself, in the scheduled task that each matched 
 in_turn.py       makes the attempt, unless older trades wait for the same units
 attempts.py      the attempt, and a part of the trade if the whole is not covered
 failing.py       records a failed attempt, and puts the trade in the queue
-barred_sides.py  the side that answers for a missing permission
 waking.py        ends the waits that a block's changes may have ended
 gridlock.py      settles failing trades that are covered only together
 

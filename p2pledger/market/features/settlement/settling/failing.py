@@ -13,6 +13,7 @@ from collections.abc import Callable
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
+from p2pledger.market.features.settlement.fails.barred_sides import barred_side
 from p2pledger.market.features.settlement.fails.penalties import note_obstacle
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.queue.listing import enqueue_fail
@@ -26,7 +27,6 @@ from p2pledger.market.features.settlement.rows import (
     put_instruction,
     with_due,
 )
-from p2pledger.market.features.settlement.settling.barred_sides import barred_side
 from p2pledger.market.features.settlement.settling.movements import is_fully_reserved, return_reserved
 from p2pledger.market.features.settlement.timing.closures import without_closed_days
 from p2pledger.market.features.settlement.timing.outages import extended, start_watch

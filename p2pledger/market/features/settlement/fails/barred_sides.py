@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions import claims, permissions
+from p2pledger.market.conditions.parties import beneficial_owner_of
 from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.legs.description import describe_instruction
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
@@ -25,8 +26,23 @@ def barred_side(
     if refusal.reason is Reason.INELIGIBLE and isinstance(refusal, LegRefused):
         leg = legs[refusal.index]
         return b"" if leg.is_charge else leg.taker
-    if refusal.reason is not Reason.NOT_PERMITTED:
-        return b""
+    return _unpermitted_side(books, block, row, legs) if refusal.reason is Reason.NOT_PERMITTED else b""
+
+
+def is_still_barred(
+    books: Books, block: BlockContext, row: InstructionRow, legs: Sequence[LegRow], account: bytes
+) -> bool:
+    """Return whether an account that ``barred_side`` has named still lacks a permission or a claim."""
+    try:
+        for leg in principal_legs(legs):
+            if leg.taker == account:
+                claims.validate(books, block, leg.asset, beneficial_owner_of(books, account))
+    except Refused:
+        return True
+    return _unpermitted_side(books, block, row, legs) == account
+
+
+def _unpermitted_side(books: Books, block: BlockContext, row: InstructionRow, legs: Sequence[LegRow]) -> bytes:
     consents = describe_instruction(row, legs).sides(books)
     for leg in principal_legs(legs):
         for side, other in (leg.giver, leg.taker), (leg.taker, leg.giver):
