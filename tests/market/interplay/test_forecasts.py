@@ -72,6 +72,25 @@ def test_elected_bonds_are_not_forecast_to_be_redeemed(conversion_days, redeemed
     assert world.free("alice", CASH) - before == due
 
 
+@pytest.mark.parametrize(
+    "paid", [outturn(BOND, 2), outturn(CASH, 3), outturn(NEW_SHARE, 1)], ids=["split", "cash merger", "merger"]
+)
+def test_a_reorganisation_after_a_redemptions_record_date_is_not_forecast(paid):
+    """It lapses. So it changes neither the redemption nor a later dividend on its outturn."""
+    world = market()
+    later = announce(world, terms_of(Kind.SPLIT if paid.asset == BOND else Kind.MERGER, paid, asset=BOND), days=1)
+    funded(world, BOND, TODAY, ActionKind.REDEMPTION, amount=100, funding=200_000, days=3)
+    funded(world, NEW_SHARE, TODAY + 2)
+    before = world.free("alice", CASH)
+    for time_ms in (at(TODAY, 23), at(TODAY + 1, 9)):
+        run_to(world, time_ms)
+        assert income(world, "alice") == sum(foreseen(world, "alice").values()) == 100_000
+        assert not ask(world, "alice", Outturns, "outturns", ALICE, b"").lines
+    run_to(world, at(TODAY + 4))
+    assert world.free("alice", CASH) - before == 100_000
+    assert require_reorganisation(world.books, later.id).lapsed == "the asset has matured"
+
+
 def test_a_merger_is_forecast_on_the_outturns_of_an_earlier_one():
     world = market()
     announce(world, MERGER)

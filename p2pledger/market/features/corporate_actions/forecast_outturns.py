@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterator
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.feature import CashFlow
-from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast
+from p2pledger.market.features.corporate_actions.forecast_units import UnitsForecast, follows_redemption
 from p2pledger.market.features.corporate_actions.reorganisation_views import (
     amounts_of,
     announced_reorganisations,
@@ -35,6 +35,7 @@ def outturns(read: Reading, fields: Fields) -> Outturns:
             decimal_text(units, read.decimals(terms.asset)), amounts_of(read, found),
         )
         for action, row in announced_reorganisations(read)
+        if not follows_redemption(read.books, action)
         for terms, forecast in [(row.terms, UnitsForecast(read, action))]
         for account in accounts
         for option, units, found in expected_outturns(read, terms, account, forecast.held(account))
@@ -52,6 +53,8 @@ def cash_flows(read: Reading, accounts: Collection[bytes]) -> Iterator[CashFlow]
     Subscription money is no outflow here, because it has already left the free balance.
     """
     for action, row in announced_reorganisations(read):
+        if follows_redemption(read.books, action):
+            continue
         terms, day = row.terms, days.calendar_of(read.version).day_of(action.record_ms)
         is_agreed = terms.kind is not ReorganisationKind.TENDER or not (terms.units or terms.min_units)
         forecast = UnitsForecast(read, action)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.reorganisations import Change
@@ -12,12 +13,22 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import Reor
 from p2pledger.market.features.corporate_actions.reorganisation_rules import involved_in
 from p2pledger.market.features.corporate_actions.reorganisation_views import expected_outturns, needs_of
 from p2pledger.market.features.corporate_actions.split_bonds import after_split
+from p2pledger.market.holdings.flags import AssetFlag
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import require_asset
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
+
+
+def follows_redemption(books: Books, action: ActionRow) -> bool:
+    """Return whether a reorganisation will lapse, because its asset matures before it can begin."""
+    asset = action.terms.asset
+    if require_asset(books, asset).flags & AssetFlag.MATURED:
+        return True
+    earlier = (other.terms for _, other in earlier_events(books, action.terms.id, action))
+    return any(terms.kind is ActionKind.REDEMPTION and terms.asset == asset for terms in earlier)
 
 
 class UnitsForecast:
@@ -28,12 +39,9 @@ class UnitsForecast:
 
     def __init__(self, read: Reading, action: ActionRow) -> None:
         self._read, self._asset, books = read, action.terms.asset, read.books
-        is_redemption = action.terms.kind is ActionKind.REDEMPTION
-        is_open = (is_redemption or action.status is ActionStatus.ANNOUNCED) and bool(involved_in(books, self._asset))
+        is_open = action.status is ActionStatus.ANNOUNCED and bool(involved_in(books, self._asset))
         found: dict[bytes, ActionRow] = {}
-        # A redemption takes the units that exist at its payment time.
-        last = replace(action, record_ms=max(action.record_ms, action.pay_ms)) if is_redemption else action
-        waiting = [(action.terms.id, last)] if is_open else []
+        waiting = [(action.terms.id, action)] if is_open else []
         while waiting:
             for identifier, other in earlier_events(books, *waiting.pop()):
                 if other.terms.kind is ActionKind.REORGANISATION and identifier not in found:
@@ -46,6 +54,8 @@ class UnitsForecast:
             terms = row.terms
             has_limits = terms.kind is ReorganisationKind.TENDER and bool(terms.units or terms.min_units)
             if row.step <= Step.CONVERT_POSITIONS and not row.lapsed and not has_limits:
+                if row.step is Step.WAIT and follows_redemption(books, found[identifier]):
+                    continue
                 supply = row.circulating or circulating(books, terms.asset)
                 self.earlier.append((row, Change(books, terms, supply) if terms.is_mandatory else None))
         self.action = action
