@@ -1,0 +1,51 @@
+"""How long an action, and the rates of a serviced bond, stay in the state (docs/market/retention.md)."""
+
+from p2pledger.market.conditions.corporate_actions import ActionRow
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.contracts import PublishValue
+from tests.market.features.corporate_actions.bonds import FLOATING, bond
+from tests.market.features.corporate_actions.servicing import ISSUER, announced, fund, market
+from tests.market.market_world import CASH, account, founded
+from tests.market.trading import TODAY, at
+
+
+def wake_on(world, *days):
+    """Make no blocks until each of these days, and then catch up."""
+    for day in days:
+        world.wait_until(at(TODAY + day))
+        world.pass_days(0)
+
+
+def is_kept(world, action):
+    return world.row(ActionRow, ActionRow.key(action.id)) is not None
+
+
+def test_a_coupon_that_is_paid_late_is_retained_from_its_payment_on():
+    world = market(retention_days=40, duplicate_window_days=10)
+    fund(world, action := announced(world))
+    wake_on(world, 50, 70, 80, 88)
+    assert is_kept(world, action)
+    wake_on(world, 92, 93)
+    assert not is_kept(world, action)
+
+
+def test_a_coupon_stays_until_the_issuer_has_paid_its_debts():
+    world = founded(retention_days=2, duplicate_window_days=10)
+    action = announced(world)
+    wake_on(world, 31, 60, 70, 71)
+    assert is_kept(world, action)
+    world.do(Issue(CASH, ISSUER, 30_000), "icbc")
+    wake_on(world, 72, 80, 90, 100)
+    assert (is_kept(world, action), world.free("alice", CASH)) == (False, 65_000)
+
+
+def test_a_bond_that_waits_for_a_rate_keeps_its_day_open_for_the_publisher():
+    """The publisher skips the reset date, and supplies its rate of 4 % half a year later."""
+    world, auditor = market(retention_days=2, duplicate_window_days=10), account("auditor")
+    world.do(bond(**FLOATING), "issuer", "csdc")
+    wake_on(world, 187)
+    world.do([PublishValue(auditor, "SHIBOR", TODAY + day, "0.01") for day in (184, 186, 187)], "auditor")
+    wake_on(world, 300, 301)
+    world.do(PublishValue(auditor, "SHIBOR", TODAY + 185, "0.04"), "auditor")
+    wake_on(world, 302, 366, 367)
+    assert world.free("alice", CASH) == 50_000 + 150 + 200
