@@ -44,7 +44,7 @@ DOLLARS = asset_id("USD@ICBC")
 BOND_SPLIT = terms_of(Kind.SPLIT, outturn(BOND, 3), asset=BOND)
 
 
-@pytest.mark.parametrize("further", [0, 1], ids=["exactly 64 bits", "more"])
+@pytest.mark.parametrize("further", [0, 1, 1_000])
 def test_a_coupon_whose_total_exceeds_the_greatest_funding_is_paid_pro_rata(further):
     """The coupons of 3,855 bonds add up to 2^64 - 1. Each block records one holder."""
     world, amount = founded(due_per_block=1), U64_MAX // 3_855

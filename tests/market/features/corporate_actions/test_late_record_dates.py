@@ -39,7 +39,7 @@ from tests.market.features.parties.customers import BROKER, owned, with_customer
 from tests.market.features.settlement.schedule import crowd, scheduled
 from tests.market.interplay.two_registers import SECOND
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.trading import TODAY, at, calendar, leg, matched
+from tests.market.trading import TODAY, at, calendar, leg, matched, offer
 
 RECORD_MS = at(TODAY + 1)
 """The end of today."""
@@ -110,7 +110,7 @@ def test_an_omnibus_account_is_recorded_as_it_was_before_a_seizure_after_the_rec
     """A tender's grace period holds the dividend. The broker has 40 shares for Carol, and 60 for the issuer."""
     world = with_customer(market())
     shares = [Allocate(BROKER, b"", customer, SHARE, units) for customer, units in ((CAROL, 40), (ISSUER, 60))]
-    world.do([Issue(SHARE, BROKER, 100), *shares], "issuer", "broker")
+    world.do([Issue(SHARE, BROKER, 100), *shares, Allocate(BROKER, CAROL, ISSUER, BOND, 1)], "issuer", "broker")
     announce(world, VOLUNTARY["tender"])
     dividend(world, SHARE, 1)
     world.wait_until(at(TODAY + 1, 23, 30))
@@ -177,10 +177,10 @@ def test_a_payment_of_rights_stops_holding_a_record_date_when_a_closed_day_moves
 
 
 def test_a_split_of_rights_waits_for_their_payment_if_it_is_funded_before_the_conversion():
-    world = with_outturns(founded())
+    world = with_outturns(founded(due_per_block=1))
     rights = announced(world, **RIGHTS)
     split = announce(world, RIGHTS_SPLIT, 1)
-    run_to(world, at(TODAY + 2, 0, 1))
+    run_to(world, at(TODAY + 2, 0, 4, 59))
     fund(world, rights, 2_000)
     run_to(world, at(TODAY + 2, 0, 10))
     row = require_reorganisation(world.books, split.id)
@@ -207,7 +207,7 @@ def test_a_merger_waits_for_a_cycle_that_is_closing_over_its_security():
     merger = announce(world, terms_of(Kind.MERGER, outturn(CASH, "0.1"), asset=BOND))
     trade = house.trade(world, "alice", "bob")
     house.run_until(world, Phase.PAYING_IN)
-    world.wait_until(RECORD_MS)
+    world.wait_until(RECORD_MS + 1)
     carry_out(world, merger, Step.CHECK)
     assert house.is_settled(world, trade)
     assert (carry_out(world, merger).lapsed, world.free("bob", CASH)) == ("", 100)
@@ -248,7 +248,21 @@ def test_locked_units_that_outlive_their_redemption_have_no_vote():
     vote = ballots.call(world, record_day=TODAY + 1)
     fund(world, announced(world, **AT_PAR, asset=SHARE), 20_000)
     run_to(world, at(TODAY + 1, 23))
+    world.do(offer("bob", gives=CASH, takes=BOND, expires_ms=at(TODAY + 2, ms=-2)), "bob")
     world.wait_until(at(TODAY + 2))
     assert scheduled(world, DueKind.RECORD_HOLDERS) == []
     run_to(world, at(TODAY + 2, 1))
     assert (ballots.shown(world, vote).status, ballots.votes_of(world, vote, "alice")) == ("open", [0])
+
+
+# Pages of other business
+
+
+@pytest.mark.parametrize("others", [31, 32])
+def test_a_split_finds_an_offer_after_a_whole_page_of_offers_in_other_assets(others):
+    """Version 5 has no index by asset. A block with a budget of 1 reads 32 offers."""
+    world = founded(rules_version=5, due_per_block=1)
+    *first, last = sorted((offer(expires_ms=at(TODAY + 2)) for _ in range(others + 1)), key=lambda each: each.id)
+    world.do([*first, replace(last, gives=SHARE)], "alice")
+    assert carry_out(world, announce(world, MANDATORY["split"])).lapsed == ""
+    assert (world.free("alice", SHARE), world.free("alice", BOND)) == (2_000, 1_000 - others)

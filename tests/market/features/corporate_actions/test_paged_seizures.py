@@ -10,7 +10,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from tests.market.authority import by_authority
-from tests.market.features.corporate_actions.open_trades import ALICE, BOB, CAROL, DAVE, run_to
+from tests.market.features.corporate_actions.open_trades import DAVE, run_to
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     VOLUNTARY,
@@ -21,10 +21,10 @@ from tests.market.features.corporate_actions.reorganising import (
 )
 from tests.market.features.corporate_actions.servicing import announced, market
 from tests.market.features.parties.customers import BROKER, owned, with_customer
-from tests.market.market_world import BOND, SHARE
+from tests.market.market_world import BOND, SHARE, account
 from tests.market.trading import TODAY, at
 
-CUSTOMERS = ALICE, BOB, CAROL
+CUSTOMERS = [account(name) for name in ("alice", "bob", "carol", "dealer", "icbc", "cmbc")]
 
 
 @pytest.fixture(autouse=True)
@@ -33,10 +33,10 @@ def _one_customer_at_once(monkeypatch):
 
 
 def with_customers(**parameters):
-    """The broker holds 10 shares for each of three customers."""
+    """The broker holds 10 shares for each of six customers."""
     world = with_customer(market(**parameters))
     shares = [Allocate(BROKER, b"", each, SHARE, 10) for each in CUSTOMERS]
-    world.do([Issue(SHARE, BROKER, 30), *shares], "issuer", "broker")
+    world.do([Issue(SHARE, BROKER, 60), *shares], "issuer", "broker")
     return world
 
 
@@ -67,5 +67,5 @@ def test_a_split_waits_until_a_seizure_has_reached_all_customers():
     run_to(world, at(TODAY + 1, 0, 4))
     assert seize_all(world, at(TODAY + 1, 0, 5)) == "ok"
     carry_out(world, split, Step.CHECK)
-    assert [owned(world, SHARE, each) for each in CUSTOMERS] == [0, 0, 0]
-    assert (carry_out(world, split).lapsed, world.free("dave", SHARE)) == ("", 60)
+    assert [owned(world, SHARE, each) for each in CUSTOMERS] == [0] * 6
+    assert (carry_out(world, split).lapsed, world.free("dave", SHARE)) == ("", 120)

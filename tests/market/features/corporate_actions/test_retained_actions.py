@@ -32,10 +32,10 @@ def test_a_coupon_that_is_paid_late_is_retained_from_its_payment_on():
 def test_a_coupon_stays_until_the_issuer_has_paid_its_debts():
     world = founded(retention_days=2, duplicate_window_days=10)
     action = announced(world)
-    wake_on(world, 31, 60, 70, 71)
+    wake_on(world, 31, 60, 70, 80, 90, 100)
     assert is_kept(world, action)
     world.do(Issue(CASH, ISSUER, 30_000), "icbc")
-    wake_on(world, 72, 80, 90, 100)
+    wake_on(world, 101, 110, 120, 130)
     assert (is_kept(world, action), world.free("alice", CASH)) == (False, 65_000)
 
 

@@ -14,6 +14,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.features.corporate_actions.split_bonds import after_split
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import PublishValue
@@ -73,13 +74,16 @@ def test_an_instalment_is_announced_unless_it_raises_the_principal(instalment, a
     assert [each.terms.amount for each in drawn(world) if each.terms.kind is ActionKind.AMORTISATION] == amounts
 
 
-@pytest.mark.parametrize(("rate", "amounts", "untold"), [("10", [U64_MAX], ""), ("10.000001", [], STALLED)])
-def test_a_bond_waits_for_new_terms_if_a_coupon_exceeds_64_bits(rate, amounts, untold):
-    """Its rate is fixed on day 2, for a year. At 1,000 %, the coupon is 2^64 - 1 cents."""
+@pytest.mark.parametrize(
+    ("version", "rate", "amounts", "untold"),
+    [(NEWEST_RULES, "10", [U64_MAX], ""), (NEWEST_RULES, "10.000001", [], STALLED), (4, "10.000001", [U64_MAX], "")],
+)
+def test_a_bond_waits_for_new_terms_if_a_coupon_exceeds_64_bits(version, rate, amounts, untold):
+    """Its rate is fixed on day 2, for a year. At 1,000 %, the coupon is 2^64 - 1 cents. Version 4 clips it."""
     year = {"maturityDate": day_text(TODAY + 367), "cycleAnchorDateOfInterestPayment": day_text(TODAY + 367)}
     fixing = FLOATING | {"cycleAnchorDateOfRateReset": day_text(TODAY + 2)}
     terms = short_bond(**year, **fixing, notionalPrincipal="18446744073709551.615", nominalInterestRate="0")
-    world = serviced(terms)
+    world = serviced(terms, rules_version=version)
     world.do(PublishValue(account("auditor"), "SHIBOR", TODAY + 2, rate), "auditor", at_ms=at(TODAY + 2))
     run_to(world, at(TODAY + 2, 2))
     coupons = [each.terms.amount for each in drawn(world) if each.terms.kind is ActionKind.INTEREST]

@@ -63,17 +63,19 @@ def test_a_stop_moves_the_record_date_of_a_split_only_if_options_could_be_exerci
 
 
 def test_a_record_date_that_has_waited_for_a_split_ends_when_the_register_reopens():
-    """Each dividend is 0.03. The first has the split's record date, and the second ends with the outage."""
+    """Each dividend is 0.03. The first is paid before the split, and the last ends with the outage."""
     world = market(rules_version=5)
-    split = announce(world, MANDATORY["split"])
-    terms = {"kind": ActionKind.DIVIDEND, "asset": SHARE, "per": 1, "amount": 3, "payment_day": TODAY + 3}
-    dividends = [announced(world, **terms, record_day=TODAY + day) for day in (0, 1)]
+    split = announce(world, MANDATORY["split"], 1)
+    terms = {"kind": ActionKind.DIVIDEND, "asset": SHARE, "per": 1, "amount": 3}
+    dividends = [announced(world, **terms, record_day=TODAY + day, payment_day=TODAY + day + 1) for day in range(3)]
     for each in dividends:
         fund(world, each, 12_000)
-    world.wait_until(at(TODAY + 2))
+    run_to(world, at(TODAY + 1, 1))
+    world.wait_until(at(TODAY + 3))
     carry_out(world, split)
     run_to(world, at(TODAY + 3, 1))
-    assert [row_of(world, each).paid for each in dividends] == [6_000, 12_000]
+    assert [row_of(world, each).paid for each in dividends] == [6_000, 6_000, 12_000]
+    assert row_of(world, dividends[0]).ended_ms < at(TODAY + 2)
     assert require_action(world.books, split.id).status is ActionStatus.PAID
 
 

@@ -16,11 +16,12 @@ from p2pledger.primitives.market.calendars import CloseDay, OffsetChange
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.text.dates import NO_OFFSET
 from tests.market.features.corporate_actions.reorganising import MANDATORY, with_outturns
+from tests.market.features.netting import house
 from tests.market.features.settlement.fails import ALICE, BOB, RULES, SSE, price, run, sold
 from tests.market.features.settlement.schedule import crowd, scheduled
 from tests.market.features.settlement.sides import with_venue
-from tests.market.market_world import BOND, account, founded
-from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, matched, settle, state
+from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.trading import TODAY, at, calendar, dvp, instruct, matched, settle, state
 
 
 def cut_off(day=0, minutes=0, ms=0):
@@ -162,11 +163,11 @@ def test_from_version_9_a_plain_market_also_counts_an_attempt_of_its_last_minute
 
 @pytest.mark.parametrize(("ms", "expected"), [(0, "instruction_closed"), (1, "ok")])
 def test_a_request_to_settle_again_succeeds_only_if_the_trade_has_waited_past_its_first_attempt(ms, expected):
-    world = market()
-    made = instruct("alice", dvp(), "bob", calendar="TARGET")
-    world.do([made, affirm(made, "bob"), *[settle(made.id, "alice")] * (not ms)], "alice", "bob", at_ms=at(TODAY, 15))
-    world.wait_until(at(TODAY, 15, ms=1))
-    assert world.judged(settle(made.id, "alice"), "alice")[0] == expected
+    world = house.house(alice={BOND: 10}, bob={CASH: 1_000})
+    trade = house.trade(world, "alice", "bob")
+    house.run(world, house.CLOSE_MS + ms)
+    assert state(world, trade).final.time_ms == house.CLOSE_MS + ms
+    assert world.judged(settle(trade, "alice"), "alice")[0] == expected
 
 
 def test_a_position_ends_in_the_future_although_the_clocks_have_gone_back_past_midnight():

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.conditions.corporate_actions import MarketClaim
+from p2pledger.market.features.settlement.actions.late_sides import first_missed
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
 from p2pledger.market.features.settlement.rows import Processing, legs_of
 from p2pledger.market.holdings.due import DueKind
@@ -37,7 +38,7 @@ from tests.market.features.corporate_actions.reorganising import (
 from tests.market.features.corporate_actions.servicing import AT_PAR, announced, fund, market
 from tests.market.features.netting import house
 from tests.market.features.obligations.obligations import debts
-from tests.market.features.parties.customers import with_customer
+from tests.market.features.parties.customers import owned, with_customer
 from tests.market.features.settlement import fails, sides
 from tests.market.features.settlement.market_claims import claims, dividend, sold
 from tests.market.features.settlement.places import send
@@ -72,6 +73,7 @@ def test_a_late_trade_in_two_securities_is_refused_for_the_reorganisation_of_its
         carry_out(world, terms)
     made = instruct("alice", [leg("alice", "bob", asset, 10) for asset in assets], "bob", settle_day=TODAY + 2)
     assert world.refuse("bad_value_date", made, "alice").startswith(f"leg 0: traded before the {named}")
+    assert first_missed(world.books, assets, TODAY)[1].asset == assets[0]
 
 
 def test_each_transformation_of_one_date_gives_the_former_legs_a_period_of_their_own():
@@ -117,7 +119,7 @@ def test_a_claim_waits_for_the_corrected_payment_date_of_its_dividend():
 
 
 def test_the_claim_of_a_contracts_late_delivery_is_due_with_its_dividend():
-    world = market()
+    world = market(due_per_block=1)
     forward(world, "dave", 1)
     fund(world, dividend(world, record_day=TODAY + 1, payment_day=TODAY + 5))
     world.do(Issue(SHARE, DAVE, 70), "issuer", at_ms=at(TODAY + 2, 9))
@@ -151,24 +153,24 @@ def test_a_customers_frozen_bonds_do_not_stand_for_the_redeemed_ones_that_the_ho
     fund(world, announced(world, **AT_PAR), 25_000)
     world.do(by_authority(power=Power.FREEZE, party=CAROL, asset=BOND), "regulator", "court")
     run_to(world, at(TODAY + 2, 1))
-    assert (deliveries(world, trade), world.free("dave", CASH)) == ([(CASH, 1_000)], 1_000)
+    assert (deliveries(world, trade), world.free("dave", CASH), owned(world)) == ([(CASH, 1_000)], 1_000, 400)
 
 
-def failing_until_split(record_minute):
+def failing_until_split(record_minute, **parameters):
     """Alice's sale fails at 14:00. The record date of a split ends at this minute of the same day."""
-    world = fails.market()
-    world.do(calendar("EAST", utc_offset_minutes=24 * 60 - record_minute), "operator")
+    world, east = founded(**parameters), calendar("EAST", utc_offset_minutes=24 * 60 - record_minute)
+    world.do([calendar(), east, fails.RULES, fails.price("50")], "operator", "sse")
     announce(world, replace(MANDATORY["split"], calendar="EAST"))
-    return world, fails.sold(world)
+    return world, fails.sold(world, cash=1)
 
 
 def penalties(world):
     return [(row.day - TODAY, row.quantity) for _, row in world.books.rows(Penalty)]
 
 
-@pytest.mark.parametrize(("ms", "expected"), [(0, [(0, 20_000)]), (1, [(0, 10_000)])])
-def test_a_split_up_to_the_cut_off_replaces_the_pending_penalty_of_the_old_units(ms, expected):
-    world, trade = failing_until_split(15 * 60 + 50)
+@pytest.mark.parametrize(("ms", "expected"), [(0, []), (1, [(0, 10_000)])])
+def test_a_split_up_to_the_cut_off_deletes_the_pending_penalty_of_the_old_units(ms, expected):
+    world, trade = failing_until_split(15 * 60 + 50, due_per_block=1)
     run_to(world, at(TODAY, 15, 54))
     while not state(world, trade).transformed_ms:
         before = copy(world)
