@@ -137,3 +137,17 @@ def test_a_forecast_restates_only_the_payments_that_a_split_would(terms, day, pe
     run_to(world, at(TODAY + day, 1))
     change = Change(world.books, BOND_SPLIT, 2_000)
     assert after_split(world.place, change, row_of(world, action)).terms.per == per
+
+
+@pytest.mark.parametrize(
+    ("terms", "amount", "expected"),
+    [
+        pytest.param(terms_of(Kind.SPLIT, outturn(BOND, 1, 3), asset=BOND), U64_MAX // 3, U64_MAX, id="it fits"),
+        pytest.param(terms_of(Kind.SPLIT, outturn(BOND, 1, 3), asset=BOND), 2**63, 2**63, id="it would not fit"),
+        pytest.param(terms_of(Kind.PARTIAL_CALL, outturn(CASH, 1), asset=BOND, units=1_000), 7, 7, id="no split"),
+    ],
+)
+def test_a_forecast_restates_the_amount_of_a_coupon_only_for_a_split_in_which_it_fits(terms, amount, expected):
+    world = market()
+    coupon_row = row_of(world, announced(world, per=1, amount=amount))
+    assert after_split(world.place, Change(world.books, terms, 2_000), coupon_row).terms.amount == expected

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.conditions.corporate_actions import ActionStatus
+from p2pledger.market.conditions.late_seizures import seizures_in
 from p2pledger.market.features.corporate_actions import register_closure
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.features.netting.cycles import Phase
@@ -67,6 +68,12 @@ def in_backlog(terms, **settings):
     return world, announce(world, terms)
 
 
+def finish(world, terms):
+    """Let the rest of a reorganisation run with the usual budget."""
+    world.set_parameters(due_per_block=1_024)
+    return carry_out(world, terms)
+
+
 # The first millisecond after a record date
 
 
@@ -81,7 +88,7 @@ def test_a_seizure_only_reduces_an_election_from_the_end_of_its_record_date_on(m
     world, exercise = in_backlog(EXERCISE)
     world.do(Elect(ALICE, exercise.id, SHARE, 100), "alice")
     seize(world, RECORD_MS + ms, account=ALICE, asset=SHARE, quantity=901)
-    carry_out(world, exercise)
+    finish(world, exercise)
     assert world.free("alice", NEW_SHARE) == subscribed
 
 
@@ -90,7 +97,7 @@ def test_from_version_6_a_freeze_of_subscription_money_after_the_record_date_voi
     world, exercise = in_backlog(EXERCISE, rules_version=version)
     world.do(Elect(ALICE, exercise.id, SHARE, 100), "alice")
     world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=CASH), "regulator", "court", at_ms=RECORD_MS)
-    carry_out(world, exercise)
+    finish(world, exercise)
     assert world.holding("alice", NEW_SHARE).total == subscribed
 
 
@@ -117,6 +124,7 @@ def test_an_omnibus_account_is_recorded_as_it_was_before_a_seizure_after_the_rec
     seize(world, at(TODAY + 2, ms=ms), account=BROKER, asset=SHARE)
     run_to(world, at(TODAY + 2, 1))
     assert (owned(world, CASH), world.free("dave", CASH), owned(world, CASH, ISSUER)) == (carols, daves, issuers)
+    assert not seizures_in(world.books, SHARE)
 
 
 def in_grace_for_funding(kind):
@@ -190,7 +198,8 @@ def test_a_split_of_rights_waits_for_their_payment_if_it_is_funded_before_the_co
 # Earlier work
 
 
-def test_a_merger_waits_until_a_withdrawn_tender_has_returned_its_elections():
+def test_a_merger_waits_without_limit_until_a_withdrawn_tender_has_returned_its_elections(monkeypatch):
+    monkeypatch.setattr(register_closure, "_MAX_WAITS", 0)
     world = with_outturns(founded(due_per_block=1))
     tender = announce(world, VOLUNTARY["tender"])
     merger = announce(world, MANDATORY["cash_merger"], 1)
@@ -199,7 +208,7 @@ def test_a_merger_waits_until_a_withdrawn_tender_has_returned_its_elections():
     world.wait_until(at(TODAY + 2))
     carry_out(world, merger, Step.CHECK)
     assert require_reorganisation(world.books, tender.id).step is Step.ENDED
-    assert (carry_out(world, merger).lapsed, world.free("alice", CASH)) == ("", 300_000)
+    assert (finish(world, merger).lapsed, world.free("alice", CASH)) == ("", 300_000)
 
 
 def test_a_merger_waits_for_a_cycle_that_is_closing_over_its_security():
@@ -210,7 +219,7 @@ def test_a_merger_waits_for_a_cycle_that_is_closing_over_its_security():
     world.wait_until(RECORD_MS + 1)
     carry_out(world, merger, Step.CHECK)
     assert house.is_settled(world, trade)
-    assert (carry_out(world, merger).lapsed, world.free("bob", CASH)) == ("", 100)
+    assert (finish(world, merger).lapsed, world.free("bob", CASH)) == ("", 100)
 
 
 @pytest.mark.parametrize("count", [2, 3])

@@ -90,6 +90,16 @@ def test_a_bond_waits_for_new_terms_if_a_coupon_exceeds_64_bits(version, rate, a
     assert (coupons, bond_row(world).untold) == (amounts, untold)
 
 
+def test_a_great_coupon_is_stated_with_a_coarser_fraction_instead_of_being_clipped():
+    """Ten times a third of the principal is a third of 2^64 cents."""
+    dates = dict.fromkeys(("maturityDate", "cycleAnchorDateOfInterestPayment"), day_text(TODAY + 121))
+    terms = {"notionalPrincipal": "18446744073709551.616", "nominalInterestRate": "10", "dayCountConvention": "A360"}
+    world = serviced(short_bond(**dates, **terms))
+    run_to(world, at(TODAY, 1))
+    coupon = drawn(world)[0].terms
+    assert (coupon.amount, coupon.per) == (2 * (U64_MAX // 3) + 1, 2_000)
+
+
 def test_a_publisher_has_no_task_for_a_bond_that_has_been_called():
     world = serviced(short_bond(**FLOATING))
     fund(world, announced(world, **AT_PAR, record_day=TODAY + 7, payment_day=TODAY + 8), 20_000)
@@ -119,13 +129,28 @@ def test_a_split_lapses_if_an_announced_coupon_would_exceed_64_bits(new, lapsed)
     assert carry_out(world, announce(world, split(new))).lapsed == lapsed
 
 
+@pytest.mark.parametrize(("per", "is_lapsed"), [(U64_MAX // 3, False), (U64_MAX // 3 + 1, True)])
+def test_a_split_lapses_if_the_terms_of_a_bond_without_an_announced_payment_would_exceed_64_bits(per, is_lapsed):
+    """The bond waits for a rate that is fixed on day 2."""
+    fixing = FLOATING | {"cycleAnchorDateOfRateReset": day_text(TODAY + 2)}
+    world = serviced(replace(short_bond(**fixing), per=per))
+    assert (bool(carry_out(world, announce(world, split(3))).lapsed), drawn(world)) == (is_lapsed, [])
+
+
+def test_a_partial_call_does_not_depend_on_the_size_of_a_bonds_terms():
+    world = serviced(replace(short_bond(), per=U64_MAX))
+    reorganise(world, terms_of(Kind.PARTIAL_CALL, outturn(CASH, "0.1"), asset=BOND, units=2))
+    assert (world.free("alice", BOND), bond_row(world).terms.per) == (999, U64_MAX)
+
+
 def test_a_bond_that_is_late_announces_nothing_while_it_is_being_split():
     world = serviced(due_per_block=1)
     terms = announce(world, split(2))
     carry_out(world, terms, Step.CONVERT_POSITIONS)
-    world.wait_until(at(TODAY + 8))
+    world.wait_until(at(TODAY + 10))
     assert bond_row(world).announced == 1
-    run_to(world, at(TODAY + 10))
+    run_to(world, at(TODAY + 10, 1))
+    assert [each.terms.record_day - TODAY for each in drawn(world)] == [6, 8, 8]
     assert (paid(world), world.free("alice", CASH)) == ([120, 40], 50_000 + 10_080)
 
 
@@ -137,6 +162,14 @@ def test_under_version_5_a_forecast_restates_only_the_payments_of_a_serviced_bon
 
 
 # Outages
+
+
+def test_under_version_5_a_payment_that_an_outage_delays_goes_to_the_holders_of_its_announcement():
+    world = serviced(rules_version=5)
+    run_to(world, at(TODAY + 1))
+    world.wait_until(at(TODAY + 10))
+    run_to(world, at(TODAY + 10, 1))
+    assert [each.terms.record_day - TODAY for each in drawn(world)] == [6, 10, 10]
 
 
 @pytest.mark.parametrize("is_down", [False, True], ids=["on time", "after an outage"])

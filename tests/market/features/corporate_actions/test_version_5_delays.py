@@ -1,5 +1,6 @@
 """How a reorganisation waits under rules version 5, which stored chains replay (protocol/corporate-actions.md)."""
 
+from dataclasses import replace
 from itertools import pairwise
 
 import pytest
@@ -52,14 +53,20 @@ def test_only_from_version_6_the_wait_for_another_conversion_is_recorded(version
     assert sorted(carry_out(world, each).waits for each in splits) == [0, waits]
 
 
-@pytest.mark.parametrize(("has_options", "record_day"), [(False, 0), (True, 1)])
-def test_a_stop_moves_the_record_date_of_a_split_only_if_options_could_be_exercised(has_options, record_day):
+@pytest.mark.parametrize(
+    ("has_options", "resumed_ms", "record_day"),
+    [(False, at(TODAY + 1, 9), 0), (True, at(TODAY + 1, 22, 59), 1), (True, at(TODAY + 1, 23, 1), 2)],
+)
+def test_a_stop_moves_the_record_date_of_a_split_only_if_options_could_be_exercised(
+    has_options, resumed_ms, record_day
+):
     world = company(rules_version=5)
     if has_options:
         world.do(GRANT, "issuer")
     split = announce(world, MANDATORY["split"])
-    stopped(world, at(TODAY + 1, 9))
-    assert carry_out(world, split).terms.record_day == TODAY + record_day
+    stopped(world, resumed_ms)
+    row = carry_out(world, split)
+    assert (row.terms.record_day, row.lapsed) == (TODAY + record_day, "")
 
 
 def test_a_record_date_that_has_waited_for_a_split_ends_when_the_register_reopens():
@@ -86,6 +93,7 @@ def test_only_from_version_6_the_outturns_are_counted_before_business_is_cancell
     while (row := require_reorganisation(world.books, merger.id)).step is not Step.CANCEL:
         world.wait_until(max(at(TODAY + 1), world.now_ms + 1))
     assert (row.is_counted, bool(row.needs)) == (is_counted, is_counted)
+    assert replace(row, step=Step.FUND).is_counted
 
 
 @pytest.mark.parametrize(("per", "restated"), [(U64_MAX // 3, U64_MAX), (U64_MAX // 3 + 1, U64_MAX // 3 + 1)])

@@ -15,7 +15,7 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market.calendars import CloseDay, OffsetChange
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.text.dates import NO_OFFSET
-from tests.market.features.corporate_actions.reorganising import MANDATORY, with_outturns
+from tests.market.features.corporate_actions.reorganising import MANDATORY, outturn, with_outturns
 from tests.market.features.netting import house
 from tests.market.features.settlement.fails import ALICE, BOB, RULES, SSE, price, run, sold
 from tests.market.features.settlement.schedule import crowd, scheduled
@@ -82,7 +82,27 @@ def test_an_unmatched_instruction_whose_last_day_is_closed_waits_until_the_next_
     assert (state(world, made.id).expires_ms, scheduled(world)) == (cut_off(29), [cut_off(29, ms=1)])
 
 
+def test_a_last_attempt_that_a_backlog_carries_past_the_cut_off_brings_one_more_day():
+    world = market(hours={"settlement": 15 * 60 + 58}, due_per_block=1)
+    trade = sold(world)
+    run(world, at(TODAY + 28, 15))
+    crowd(world, at(TODAY + 28, 15, 57, 59), 6)
+    for time_ms in range(at(TODAY + 28, 15, 57, 59), cut_off(28, 3), 30_000):
+        world.wait_until(time_ms)
+    assert (state(world, trade).is_open, state(world, trade).expires_ms) == (True, cut_off(29))
+
+
 # The watch
+
+
+def test_the_last_check_does_not_look_back_past_a_backlog_in_which_blocks_were_made():
+    world = market(RULES, due_per_block=1)
+    crowd(world, cut_off(ms=-1), 3)
+    run(world, cut_off(0, -1))
+    for time_ms in cut_off(ms=-1), cut_off(0, 7), cut_off(0, 14), cut_off(0, 21):
+        world.wait_until(time_ms)
+    run(world, at(TODAY, 17))
+    assert lost(world) == []
 
 
 def test_a_watch_that_waits_for_a_later_day_follows_an_earlier_cut_off():
@@ -139,6 +159,11 @@ def test_rights_may_lapse_at_the_very_time_at_which_delayed_trades_settle(settle
     lose(world, 0)
     exercise = replace(MANDATORY["lapse_of_rights"], record_day=TODAY)
     assert world.judged(exercise, "issuer", "csdc")[0] == expected
+    world.do(
+        replace(MANDATORY["split"], salt=b"s" * 16, asset=BOND, outturns=(outturn(BOND, 2),), record_day=TODAY),
+        "issuer",
+        "csdc",
+    )
 
 
 @pytest.mark.parametrize(("ms", "expected"), [(0, "ok"), (1, "bad_action")])
