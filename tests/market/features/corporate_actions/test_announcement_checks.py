@@ -56,11 +56,15 @@ SPLIT, TENDER = MANDATORY["split"], terms_of(Kind.TENDER, outturn(CASH, "0.01"))
         pytest.param(replace(bond(), by=ALICE), "not_permitted", id="not the issuer"),
         pytest.param(replace(bond(), publishers=(bytes(range(32)),)), "unknown_account", id="an unknown publisher"),
         pytest.param(bond(delinquencyRate="0.1"), "bad_contract", id="a penalty rate"),
-        pytest.param(bond(cycleOfInterestPayment="P1D"), "bad_contract", id="over 1,000 events"),
     ],
 )
 def test_unsound_terms_of_a_bond_are_refused(terms, reason):
     founded().refuse(reason, terms, "issuer", "alice", "csdc")
+
+
+def test_a_bond_with_too_many_events_is_refused_by_the_span_of_its_dates():
+    rule = "1,827 events are more than 1,000"
+    founded().refuse("bad_contract", bond(cycleOfInterestPayment="P1D"), "issuer", "csdc", rule=rule)
 
 
 @pytest.mark.parametrize("kind", [ServiceBond, AnnounceAction, AnnounceReorganisation])

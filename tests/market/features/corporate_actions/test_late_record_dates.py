@@ -11,10 +11,10 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus
 from p2pledger.market.conditions.late_seizures import seizures_in
 from p2pledger.market.features.corporate_actions import register_closure
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
-from p2pledger.market.features.netting.cycles import Phase
+from p2pledger.market.features.netting.reorganisation import is_in_cycle
 from p2pledger.market.holdings.due import DueKind, Postponed
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
-from p2pledger.primitives.market.actions import ActionKind, WithdrawAction
+from p2pledger.primitives.market.actions import ActionKind, FundAction, WithdrawAction
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
@@ -57,8 +57,8 @@ def dividend(world, asset, day):
     return action
 
 
-def seize(world, at_ms=None, **scope):
-    world.do(by_authority(power=Power.FORCED_TRANSFER, target=DAVE, **scope), "regulator", "court", at_ms=at_ms)
+def seize(world, at_ms=None, target=DAVE, **scope):
+    world.do(by_authority(power=Power.FORCED_TRANSFER, target=target, **scope), "regulator", "court", at_ms=at_ms)
 
 
 def in_backlog(terms, **settings):
@@ -112,18 +112,21 @@ def test_a_held_dividend_cannot_be_withdrawn_from_the_end_of_its_record_date_on(
 # Seizures in a closed register
 
 
-@pytest.mark.parametrize(("ms", "carols", "daves", "issuers"), [(-1, 0, 300, 0), (0, 120, 0, 180)])
-def test_an_omnibus_account_is_recorded_as_it_was_before_a_seizure_after_the_record_date(ms, carols, daves, issuers):
-    """A tender's grace period holds the dividend. The broker has 40 shares for Carol, and 60 for the issuer."""
+@pytest.mark.parametrize(("ms", "alices", "issuers"), [(-1, 2_970, 0), (0, 3_000, 180)])
+def test_an_omnibus_account_is_recorded_as_it_was_before_a_seizure_after_the_record_date(ms, alices, issuers):
+    """A tender's grace period holds the dividend. The broker has 40 shares for Carol, and 60 for the issuer.
+
+    The order moves 10 of Alice's shares to the broker.
+    """
     world = with_customer(market())
     shares = [Allocate(BROKER, b"", customer, SHARE, units) for customer, units in ((CAROL, 40), (ISSUER, 60))]
-    world.do([Issue(SHARE, BROKER, 100), *shares, Allocate(BROKER, CAROL, ISSUER, BOND, 1)], "issuer", "broker")
+    world.do([Issue(SHARE, BROKER, 100), *shares], "issuer", "broker")
     announce(world, VOLUNTARY["tender"])
     dividend(world, SHARE, 1)
     world.wait_until(at(TODAY + 1, 23, 30))
-    seize(world, at(TODAY + 2, ms=ms), account=BROKER, asset=SHARE)
+    seize(world, at(TODAY + 2, ms=ms), account=ALICE, asset=SHARE, quantity=10, target=BROKER)
     run_to(world, at(TODAY + 2, 1))
-    assert (owned(world, CASH), world.free("dave", CASH), owned(world, CASH, ISSUER)) == (carols, daves, issuers)
+    assert (world.free("alice", CASH) - 50_000, owned(world, CASH, ISSUER)) == (alices, issuers)
     assert not seizures_in(world.books, SHARE)
 
 
@@ -186,13 +189,13 @@ def test_a_payment_of_rights_stops_holding_a_record_date_when_a_closed_day_moves
 
 def test_a_split_of_rights_waits_for_their_payment_if_it_is_funded_before_the_conversion():
     world = with_outturns(founded(due_per_block=1))
+    world.do([Transfer(CAROL, each, SHARE, 1) for each in (BOB, DAVE, BROKER)], "carol")
     rights = announced(world, **RIGHTS)
     split = announce(world, RIGHTS_SPLIT, 1)
-    run_to(world, at(TODAY + 2, 0, 4, 59))
-    fund(world, rights, 2_000)
-    run_to(world, at(TODAY + 2, 0, 10))
-    row = require_reorganisation(world.books, split.id)
-    assert (row.step, row.lapsed, world.free("alice", NEW_SHARE)) == (Step.ENDED, "", 2_000)
+    run_to(world, at(TODAY + 2, 0, 4))
+    world.do(FundAction(rights.id, NEW_SHARE, 2_000), "issuer", at_ms=at(TODAY + 2, 0, 5))
+    assert carry_out(world, split, Step.CHECK).waits > 0
+    assert (finish(world, split).lapsed, world.free("alice", NEW_SHARE)) == ("", 2_000)
 
 
 # Earlier work
@@ -211,11 +214,21 @@ def test_a_merger_waits_without_limit_until_a_withdrawn_tender_has_returned_its_
     assert (finish(world, merger).lapsed, world.free("alice", CASH)) == ("", 300_000)
 
 
+def test_a_tender_does_not_wait_for_a_withdrawn_one():
+    world = with_outturns(founded(due_per_block=1))
+    first, second = announce(world, VOLUNTARY["tender"]), announce(world, VOLUNTARY["tender"], 1)
+    elections = [Elect(each, first.id, SHARE, 100) for each in (ALICE, CAROL)]
+    world.do([*elections, WithdrawAction(first.id)], "alice", "carol", "issuer", "csdc")
+    world.wait_until(at(TODAY + 2))
+    assert carry_out(world, second, Step.CHECK).waits == 0
+
+
 def test_a_merger_waits_for_a_cycle_that_is_closing_over_its_security():
     world = house.house(due_per_block=1, alice={BOND: 10}, bob={CASH: 1_000}, issuer={CASH: 20_100})
     merger = announce(world, terms_of(Kind.MERGER, outturn(CASH, "0.1"), asset=BOND))
     trade = house.trade(world, "alice", "bob")
-    house.run_until(world, Phase.PAYING_IN)
+    while not is_in_cycle(world.books, BOND):
+        world.wait_until(max(house.CLOSE_MS, world.now_ms + 1))
     world.wait_until(RECORD_MS + 1)
     carry_out(world, merger, Step.CHECK)
     assert house.is_settled(world, trade)

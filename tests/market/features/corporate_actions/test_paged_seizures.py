@@ -66,6 +66,7 @@ def test_a_split_waits_until_a_seizure_has_reached_all_customers():
     split = announce(world, MANDATORY["split"])
     run_to(world, at(TODAY + 1, 0, 4))
     assert seize_all(world, at(TODAY + 1, 0, 5)) == "ok"
+    assert any(owned(world, SHARE, each) for each in CUSTOMERS)
     carry_out(world, split, Step.CHECK)
     assert [owned(world, SHARE, each) for each in CUSTOMERS] == [0] * 6
     assert (carry_out(world, split).lapsed, world.free("dave", SHARE)) == ("", 120)

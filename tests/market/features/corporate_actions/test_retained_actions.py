@@ -61,14 +61,14 @@ def test_a_bond_that_waits_for_a_rate_keeps_its_day_open_for_the_publisher():
 
 @pytest.mark.parametrize(("is_withdrawn", "kept"), [(False, [True, False]), (True, [False, False])])
 def test_only_a_paid_coupon_stays_for_the_30_days_of_its_funding(is_withdrawn, kept):
-    world = market(retention_days=2, duplicate_window_days=10)
+    world = market(retention_days=40, duplicate_window_days=10)
     fund(world, action := announced(world, payment_day=TODAY + 100))
     if is_withdrawn:
         world.do(WithdrawAction(action.id), "issuer", "csdc")
-    wake_on(world, 1, 100, 120, 124, 127, 130)
-    on_day_130 = is_kept(world, action)
-    wake_on(world, 134, 137)
-    assert [on_day_130, is_kept(world, action)] == kept
+    wake_on(world, 1, 100, 120, 140, 150, 160, 169)
+    on_day_169 = is_kept(world, action)
+    wake_on(world, 175, 180)
+    assert [on_day_169, is_kept(world, action)] == kept
 
 
 def test_the_salt_of_a_retired_reorganisation_is_not_used_again():

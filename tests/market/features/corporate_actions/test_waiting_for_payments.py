@@ -152,9 +152,9 @@ def test_a_dividend_has_no_rank_among_a_bonds_debts():
 
 def test_holders_share_the_funding_of_a_redemption_whose_entitlements_exceed_64_bits():
     world = market()
-    announced(world, kind=ActionKind.REDEMPTION, per=1, amount=U64_MAX // 100)
+    action = announced(world, kind=ActionKind.REDEMPTION, per=1, amount=U64_MAX // 100)
     run_to(world, at(TODAY + 31, 1))
-    assert [world.free(name, CASH) for name in ("alice", "bob")] == [100_000, 100_000]
+    assert (row_of(world, action).paid, world.free("alice", CASH)) == (100_000, 100_000)
 
 
 def test_the_issuers_bonds_at_a_broker_earn_interest():

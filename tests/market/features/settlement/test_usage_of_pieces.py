@@ -58,6 +58,10 @@ def test_a_holder_without_a_reservation_ends_its_commitment_whether_or_not_the_v
     assert (world.free("alice", BOND), state(world, made.id).is_agreed) == (1_000, False)
 
 
+def test_a_reservation_of_nothing_is_refused():
+    with_venue().refuse("zero_amount", ReserveUnits(SSE, ALICE, BOND, 0), "sse")
+
+
 def test_a_part_frees_a_venue_limit_for_its_reserved_units_too():
     world, made = with_venue(), trade()
     setup = SetLimit(SSE, ALICE, LimitKind.VENUE, BOND, 100), ReserveUnits(SSE, ALICE, BOND, 20)
@@ -87,10 +91,11 @@ def test_the_committed_units_of_two_legs_from_one_holding_add_up():
 
 def test_the_buyers_allocation_does_not_count_against_a_limit_that_the_seller_got_later():
     world, made = with_venue(), trade(settle_day=TODAY + 2)
-    world.do([made, allocation(made.id, ALICE, DAVE, BOB)], *SIGNERS)
+    line = SetLimit(BROKER, ALICE, LimitKind.CREDIT, BOND, 100)
+    world.do([line, made, allocation(made.id, ALICE, DAVE, BOB)], *SIGNERS)
     world.do(SetLimit(BROKER, DAVE, LimitKind.CREDIT, BOND, 100), *SIGNERS)
     world.do(allocation(part_id(made.id, 1), BOB, CAROL, DAVE), *SIGNERS)
-    assert used(world) == {}
+    assert used(world) == {("credit", ALICE, BOND): 60}
 
 
 def test_the_outturn_of_an_allocation_counts_for_the_block_account_and_the_allocated_one():
