@@ -14,6 +14,8 @@ from typing import Final
 from p2pledger.services.importing.vocabulary import key_of
 
 _MAX_HEADER_LENGTH: Final = 200
+_PLAIN_LETTERS: Final = str.maketrans({"ø": "o", "ł": "l", "æ": "ae"})
+"""The letters that Unicode does not decompose."""
 
 
 @lru_cache(1_024)
@@ -21,19 +23,33 @@ def words_of(header: str) -> str:
     """Return a header as lower-case words without accents: ``quantite totale`` for ``QuantitéTotale``."""
     spaced = re.sub(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z]{2})", " ", header[:_MAX_HEADER_LENGTH])
     letters = unicodedata.normalize("NFC", re.sub("[\u0300-\u036f]", "", unicodedata.normalize("NFKD", spaced)))
-    return " ".join(re.findall(r"[^\W_]+|[#%]", letters.casefold()))
+    return " ".join(re.findall(r"[^\W_]+|[#%]", letters.casefold().translate(_PLAIN_LETTERS)))
 
+
+WORDS_BY_ENCODING: Final = {
+    "gb18030": "证券 成交 日期 数量 名称 代码 金额",
+    "cp950": "證券 成交 日期 數量 名稱 代號 金額 股數",
+    "cp932": "銘柄 約定 受渡 数量 単価 金額 口座 評価額",
+    "cp949": "종목 수량 단가 금액 거래 일자 계좌",
+    "cp1250": "ilość wartość giełda sprzedaż bieżąc množství počet částka měna",
+}
+"""Everyday words of headers. Each appears only if its file is decoded with the right encoding."""
 
 QUANTITY: Final = re.compile(
     r"quantit|\bqty|\bqte\b|\bshares?\b(?! class| name)|\bunits\b|\bshs\b|\bvolume?\b|nominal|\bpar\b|holding|position$"
     r"|antal|anzahl|stuck|menge|bestand|anteile|cantidad|quantidade|titulos|\bmaara|liczba|ilosc|pocet"
     r"|数量|數量|股数|股數|份额|(?:股票|股份|证券)余额|持仓|口数|株数"
+    r"|stueck|aantal|\bqtde?\b|\bqta\b|\btitres\b|\bparts\b|participaciones|\bacciones\b|\bazioni\b|wolumen|mnozstvi"
+    r"|beholdning|innehav|\bkpl\b|(?:庫存|持有)股|수량|주식수|좌수"
 )
-_HELD_PART: Final = r"availab|\bfree\b|pledg|block|frozen|(?:long|short) term|verfugbar|gesperrt|可用|可卖|冻结"
+_HELD_PART: Final = (
+    r"availab|\bfree\b|pledg|block|frozen|(?:long|short) term|verfugbar|gesperrt|disponi|bloque|blocca|beschikbaar"
+    r"|dostepn|blokad|zablok|tillganglig|tilgjengelig|可用|可卖|可賣|冻结|可能|注文中|가능"
+)
 HELD_PART: Final = re.compile(_HELD_PART)
 """Matches a part of a position, which cannot exceed the whole."""
 PART_OF_QUANTITY: Final = re.compile(
-    rf"{_HELD_PART}|pending|loan|\blent\b|remain|order|prev|change|%|在途|剩余|库存|委托|今日|当日"
+    rf"{_HELD_PART}|pending|loan|\blent\b|remain|order|prev|change|%|在途|剩余|库存|委托|今日|当日|委託|注文|주문|미체결|전일"
 )
 FILLED_QUANTITY: Final = re.compile(
     r"^(?:(?:qty|quantity|shares) )?(?:filled|executed)$|^(?:fill(?:ed)?|exec(?:uted)?) (?:qty|quantity|shares)$"
@@ -44,53 +60,70 @@ FILL_PRICE: Final = re.compile(r"^(?=.*(?:price|\bpx\b))(?!.*(?:last|first|cost)
 PRICE: Final = re.compile(
     r"price|\bpx\b|\bnav\b|\bquote\b|\brate$|\bprix|\bcours\b|koers|\bkurs|preis|\bpris\b|prezzo|precio|preco|cotac"
     r"|\bcena|hinta|价|價|単価"
+    r"|quotazione|cotizac|kurssi|(?:aktie|snitt|slut|stangnings|schluss)kurs|現在値|基準価額|終値|단가|현재가|가격|체결가|종가"
 )
 PART_PRICE: Final = re.compile(r"(?:last|first) (?:fill|exec)")
 """Matches the price of one of an order's fills."""
-ORDER_PRICE: Final = re.compile(r"limit|\bstop|委托")
-"""Matches a price that an order names, and at which it need not have traded."""
+OTHER_PRICE: Final = re.compile(r"limit|\bstop|current|aktuell|actuel|委[托託]|指値|現在|終値|最新|주문|현재|종가")
+"""Matches a price at which a row need not have traded: an order's limit, or a later quotation."""
 COST: Final = re.compile(
     r"cost|\bbasis|average|\bavg|purchase|book|prev|change|limit|\bstop|strike|einstand|revient|成本|买入|保本|取得|委托"
+    r"|kaufkurs|kaufpreis|kaufwert|vortag|\bpru\b|achat|veille|\bmedio\b|carico|\bcoste|\bcusto"
+    r"|compra|aankoop|gemiddeld"
+    r"|zakup|nabyci|sredni|anskaff|inkop|\bga[kv]\b|snitt|kostpris|hankinta|均價|参考|前日|매입|매수|평균|전일"
 )
 """Matches a price or a value that is not the present one of a holding."""
 RATE: Final = re.compile(
     r"\bfx\b(?! fee)|\bexch(?:ange)? rate|conversion rate|wechselkurs|devisenkurs|wisselkoers"
     r"|valutakurs|va(?:xl|xel)\w*kurs|vekslingskurs|taux de change|cambio|汇率|為替"
+    r"|kurs (?:walut|wymiany|przelicz)|vaihtokurssi|匯率|환율"
 )
 AMOUNT: Final = re.compile(
     r"amount|\bamt|total|totaal|value|\bnet|proceeds|consideration|money|\bcost\b|\bcash\b|montant|valeur|betrag|wert"
     r"|bedrag|waarde|belop|belob|summa|varde|import[eo]|controvalore|\bvalor|kwota|wartosc|金额|金額|发生额|市值|代金|評価額"
+    r"|umsatz|valoris|efectivo|\bvaerdi|\bverdi\b|markedsv|\barvo\b|castka|價金|現值|淨收付|금액|대금|평가액"
 )
-NET_AMOUNT: Final = re.compile(r"\bnet|total|totaal|gesamt|settle|发生|清算|收付|受渡")
+NET_AMOUNT: Final = re.compile(r"\bnet|total|totaal|gesamt|settle|发生|清算|收付|受渡|\bliquido|정산")
 _FEE: Final = (
     r"\bfees?\b|commis|\bcomm\b|brokerage|\bcosts\b|charges?\b|\btax|\blevy|\bduty|\bstamp|\bgst\b|\bvat\b|gebuh?e?h?r"
-    r"|entgelt|spesen|steuer|provision|frais|courtage|kurtasje|avgift|kosten|belasting|spese|comisi|corretagem|prowizja|[费税費稅]|佣金|手数料"
+    r"|entgelt|spesen|steuer|provision|frais|courtage|kurtasje|avgift|kosten|belasting|spese|comisi"
+    r"|corretagem|prowizja|[费税費稅]|佣金|手数料"
+    r"|\bimpots?\b|impuesto|\bimpost[aeo]|\bgastos|emolument|oplat|podatek|gebyr|palkkio|poplat|수수료|세금|거래세"
 )
 FEE: Final = re.compile(_FEE)
 CHARGE: Final = re.compile(
     r"^(?!.*(?:price|after|before|incl|excl|net of|less|plus|pre ?tax|proceeds|value|profit|gain|cumul|ytd|rate|%"
-    rf"|percent|\bbps\b|\blot|nach|inkl|[含价率]|(?<![费税])金额)).*(?:{_FEE})"
+    rf"|percent|\bbps\b|\blot|nach|inkl|[含价率]|(?<![费税費稅料])金[额額]|차감|포함)).*(?:{_FEE})"
 )
 """Matches the header of a fee or a tax, but not that of an amount which includes one."""
-INTEREST: Final = re.compile(r"accr|stuckzins|coupon couru|rateo|应计利息")
+INTEREST: Final = re.compile(
+    r"accr|stuckzins|coupon couru|rateo|cupon corrido|opgelopen|upplupen|应计利息|経過利[息子]"
+)
 RESULT: Final = re.compile(
     r"balance|saldo|solde|余额|残高|\bpn?l\b|\bp l\b|profit|gain|\bloss|result|reali[sz]ed|\bbasis\b|\bmtm\b|yield"
     r"|\bbps\b|盈亏|%|clos(?:e|ing) price|剩余|库存|underlying|strike|multiplier"
+    r"|gewinn|verlust|values? latente|plusval|minusval|\bwinst|\bzysk|\blucro|avkast|rendement|rendimento"
+    r"|損益|前日比|손익|수익률|예수금"
 )
 """Matches running balances, results and other numbers that no payment includes."""
 RUNNING_TOTAL: Final = re.compile(r"^(?:total|running|cumulative) (?:shares|units|quantity)$")
 TRADE_DATE: Final = re.compile(
     r"trade|trans|exec|\bfill|deal|activity|\brun\b|operat|negoci|handel|affars|ausfuhr|uitvoer|成交|交易|发生|約定"
+    r"|esecu|eseguit|ejecu|operac|operaz|pregao|zawar|avslut|kauppa|거래|체결|매매"
 )
 SETTLEMENT_DATE: Final = re.compile(
     r"settle|\bsett\b|valu[et]|valeur|\bvalor|reglement|regolamento|liquida|likvid|oppgj|afwikkel|交收|交割|结算|受渡"
+    r"|rozlicz|rozrach|afvikl|maksupaiva|결제"
 )
-_ORDER_DATE: Final = r"order|\bplaced|submit"
-ORDER_DATE: Final = re.compile(rf"^(?!.*(?:exec|\bfill)).*(?:{_ORDER_DATE})")
+_ORDER_DATE: Final = (
+    r"order|\bplaced|submit|aufgabe|auftrag|\bordre|\borden\b|\bordine|\bordem|zlecen|委[托託]|注文|주문"
+)
+ORDER_DATE: Final = re.compile(rf"^(?!.*(?:exec|\bfill|ausfuhr|esecu|ejecu)).*(?:{_ORDER_DATE})")
 """Matches the day on which an order was given. It may have been filled days later."""
 OTHER_DATE: Final = re.compile(
     rf"{_ORDER_DATE}|report|statement|print|open|expir|matur|acqui|\bas of|process|post|book|bokf|buchung|record"
-    r"|^(?:date )?time$"
+    r"|^(?:date )?time$|gultig|valid|geldig|waznos|fallig|echeance|vencim|scadenza|comptab|contab|boek|bogf|ksieg"
+    r"|kaufdatum|買付日|取得日|매입일"
 )
 REFERENCE: Final = re.compile(
     r"^(?!.*(?:order|ordre|orig|related|prev|account|client|security|asset|product|instrument|exchange|market|price"
@@ -98,25 +131,28 @@ REFERENCE: Final = re.compile(
     r"(?:.*(?:trade|trans|exec|deal|fill|confirm|contract|ticket).*(?:\bid|\bref|\bno\b|\bnr\b|num|#)|id$|.*referen[cz]"
     r"|avrakningsnota$)"
 )
-IDENTIFIER: Final = re.compile(r"id$|\bref|\bno$|\bnr$|number|nummer|numero|#|[编序]号|番号")
+IDENTIFIER: Final = re.compile(r"id$|\bref|\bno$|\bnr$|number|nummer|numero|#|numer\b|[编序]号|[編序]號|番号|번호")
 SECURITY_CODE: Final = re.compile(
     r"symbol|simbolo|ticker|cusip|sedol|\bwkn\b|\bepic\b|^code$|(?:security|stock|instrument|asset|fund) (?:code|id)"
-    r"|codigo de negoc|代码$(?<!股东代码)|代號|銘柄コード"
+    r"|codigo de negoc|代码$(?<!股东代码)|代號|代碼|(?:銘柄|証券) ?コード|^コード$|ティッカー|종목 ?(?:코드|번호)"
+    r"|mnemo|\bvalor(?:en)? ?(?:nr|nummer)|kortnamn"
 )
 SIDE: Final = re.compile(
     r"side|type?\b|typ$|action|\bbuy|trans|activit|operat|\bsens\b|segno|tipo|art$|\bcode|操作|业务|标志|類|区分"
+    r"|^[abck] [sv]$|\bsentido|\bsoort|richting|rodzaj|\bstrona|tyyppi|売買|取引|買賣|구분|유형"
 )
 OWNER: Final = re.compile(
     r"account|\bacct|client|customer|owner|holder|portfolio|alloc|konto|depot|kunde|compte|\bconto|cuenta|\bconta\b"
-    r"|\bdepa\b|rekening|portefeuille|dossier|[账帐][户号]|股东|客户|口座"
+    r"|\bdepa\b|rekening|portefeuille|dossier|[账帐][户号]|股东|客户|口座|rachun|\bsalkku|帳[戶號]|계좌"
 )
 NO_OWNER: Final = re.compile(
-    r"type|typ$|%|percent|weight|value|balance|amount|currency|devise|divisa|valuta|wahrung|order|ref|类[别型]"
+    r"type|typ$|%|percent|weight|value|balance|amount|currency|devise|divisa|valuta|wahrung|order"
+    r"|ref|waluta|moneda|moeda|类[别型]"
 )
 """Matches a header that only says something about the account."""
 COUNTERPARTY: Final = re.compile(r"counter ?part|contrepartie|controparte|contrapart|motpart|tegenpartij")
 STATE: Final = re.compile(
-    r"stat(?:us|e|ut|o)\b|estado|\borig|related|cancel|void|storn|revers|annul|anula|makul|状态|撤"
+    r"stat(?:us|e|ut|o)\b|estado|\borig|related|cancel|void|storn|revers|annul|anula|makul|状态|撤|狀態|取消|訂正|상태|취소|정정"
 )
 OTHER_CURRENCY: Final = re.compile(
     rf"{_FEE}|price|kurs|quot|instrument|security|asset|local|\bbase|account|report|result|withh|[价費]"
@@ -125,34 +161,37 @@ OTHER_CURRENCY: Final = re.compile(
 QUOTE_CURRENCY: Final = re.compile(r"price|kurs|quot|instrument|security|asset|local")
 DIRECTION: Final = re.compile(r"^(?!.*(?:term|period|gain)).*(?:direction|\bside\b|\blong\b|\bshort\b|position|^l s$)")
 """Matches the header of a column that tells long positions from short ones. A tax lot's term has the same words."""
-OTHER_SECURITY: Final = re.compile(r"underlying|basiswert|\bold\b|\bnew\b|prev")
+OTHER_SECURITY: Final = re.compile(r"underlying|\broot\b|basiswert|\bold\b|\bnew\b|prev")
 OPTION_NAME: Final = re.compile(r"\b(?:call|put)\b.*\d|\d.*\b(?:call|put)\b|\d ?[CP]\b", re.IGNORECASE)
 """Matches the name of an option, whose row may have the ticker of its underlying."""
 CASH_LINE: Final = re.compile(
     r"^(?!.*\b(?:ltd|limited|inc|corp|plc|ag|sa|nv|fund|fonds|etf|trust)\b)"
     r".*(?:\bcash\b|pending activity|liquidit|liquidez|guthaben|barbestand|especes|efectivo|kontanter|likvida"
-    r"|现金|現金|預り金)"
+    r"|现金|現金|預り金|gotowka|예수금)"
 )
 """Matches the name of a line of money among positions, but not that of a company or a fund."""
 
 BUY: Final = re.compile(
-    r"\b(?:buy|bought|bot|purchased?|kauf|achat|koop|aankoop|köpt?|kjøpt?|købt?|osto|acquisto|compra|kupno|nákup)\b|[买買]",
+    r"\b(?:buy|bought|bot|purchased?|kauf|achat|koop|aankoop|köpt?|kjøpt?|købt?|osto|acquisto|compra|kupno|nákup)\b"
+    r"|[买買]|매수",
     re.IGNORECASE,
 )
 SELL: Final = re.compile(
     r"\b(?:sell|sold|sld|sale|verkauf|vente|verkoop|sälj|sålt|salg|solgt|myynti|vendita|venta|venda|sprzedaż|prodej)\b"
-    r"|[卖賣売]",
+    r"|[卖賣売]|매도",
     re.IGNORECASE,
 )
-_NOT_LIVE: Final = r"cancel|\bcxl|void|storn|revers|correct|annul|anula|makul|reject|[撤废]|冲正"
+_NOT_LIVE: Final = r"cancel|\bcxl|void|storn|revers|correct|annul|anula|makul|reject|[撤废]|冲正|取消|訂正|취소|정정"
 NO_LIVE_TRADE: Final = re.compile(_NOT_LIVE, re.IGNORECASE)
 REINVESTMENT: Final = re.compile(
     r"reinvest|savings plan|sparplan|wiederanlage|herbeleg|récurrent|recurring", re.IGNORECASE
 )
 """Matches an entry that is a purchase if its rows pay cash for units at a price."""
+OPEN_OR_CLOSE: Final = re.compile(r"(?:buy|sell)[ _](?:to[ _](?:open|close|cover)|short)", re.IGNORECASE)
+"""Matches an entry that shows the column of sides, although it may be a short sale or a trade in an option."""
 NO_PLAIN_TRADE: Final = re.compile(
     rf"{_NOT_LIVE}|short|cover|\bto (?:open|close)|opening|closing|option|future|\bcall\b|\bput\b|\bcfd|repo\b|forex"
-    r"|\bfx\b|currency|back\b|融|回购|信用",
+    r"|\bfx\b|currency|back\b|融|回购|信用|先物|신용|대주|공매|융자|선물",
     re.IGNORECASE,
 )
 """Matches an entry that may speak of buying or selling, but is no outright trade in a security."""

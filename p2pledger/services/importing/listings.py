@@ -39,7 +39,8 @@ async def propose_from_ledger(market: Market, staging: Staging) -> None:
     for at, sheet in enumerate(staging.sheets):
         if sheet.table in ("holdings", "trades"):
             sheet = await listings.add_settings(sheet, staging.clues[at]) if at in staging.clues else sheet
-            staging.sheets[at] = listings.keep_securities(listings.add_securities(sheet, unknown))
+            sheet = listings.add_securities(sheet, unknown, staging.clues.get(at))
+            staging.sheets[at] = listings.keep_securities(sheet)
 
 
 class _Listings:
@@ -57,7 +58,8 @@ class _Listings:
             if number := _NATIONAL_NUMBER.fullmatch(asset_text(asset).partition("@")[0]):
                 labels.append(number[1])
             if description := await self._market.description(asset):
-                labels.append(description.ticker)
+                ticker, name = description.ticker, line.name
+                labels += [ticker, f"{ticker} {name}", f"{ticker} - {name}", f"{name} ({ticker})"]
                 self._currencies[asset] = description.currency
             for label in labels:
                 self._by_label[normalise_value(label).upper()].add(asset)
@@ -68,9 +70,12 @@ class _Listings:
         found = self._market.namesakes(code) or list(self._by_label.get(code, ()))
         return found[0] if len(found) == 1 else None
 
-    def add_securities(self, sheet: Sheet, codes: Collection[str]) -> Sheet:
+    def add_securities(self, sheet: Sheet, codes: Collection[str], clues: Clues | None) -> Sheet:
         """Translate unknown codes. A security in none of the trades' currencies may be another market's namesake."""
         paid_in = set(filter(None, map(read_currency, sheet.totals))) if sheet.table == "trades" else set()
+        if clues and sheet.table == "trades" and "instrument" not in sheet.proposals.values():
+            codes = [*codes, *filterfalse(self._market.namesakes, clues.untranslated)]
+            paid_in |= clues.paid_in
         found = {
             code: asset_text(asset)
             for code in codes

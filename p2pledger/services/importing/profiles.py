@@ -14,6 +14,7 @@ from dataclasses import replace
 from decimal import Decimal
 from enum import StrEnum
 from functools import cached_property
+from statistics import median_low
 from typing import Final, NamedTuple
 
 from p2pledger.primitives.names import is_valid_isin
@@ -113,10 +114,11 @@ class Sample:
         for row in rows:
             texts = [text for cell in row if (text := text_in(cell))]
             if len(texts) > 1 and not TOTAL.fullmatch(texts[0].rstrip(":：")):
-                if list(row) != layout.names and not rules.match(row):
+                if not (_repeats_header(row, layout) or rules.match(row)):
                     (body if len(texts) >= min_filled else short_rows).append(row)
-        sample = cls(body, format)
-        sample.short_rows = short_rows
+        half_width = median_low(map(len, body)) / 2 if body else 0  # A narrower row belongs to a summary.
+        sample = cls([row for row in body if len(row) > half_width], format)
+        sample.short_rows = [*short_rows, *(row for row in body if len(row) <= half_width)]
         return sample
 
     def select(self, are_kept: Iterable[object]) -> Sample:
@@ -181,6 +183,12 @@ class Sample:
             except ValueError:
                 self._numbers[at] = None
         return self._numbers[at]
+
+
+def _repeats_header(row: Sequence[Cell], layout: Layout) -> bool:
+    """Return whether a row has most of the header's names, as the header of a further section does."""
+    same = sum(bool(name) and cell == name for cell, name in zip(row, layout.names, strict=False))
+    return 2 * same > sum(map(bool, layout.names))
 
 
 def find_contradictions(layout: Layout, table: str, sample: Sample) -> dict[int, Kind]:

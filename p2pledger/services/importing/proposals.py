@@ -19,10 +19,17 @@ from typing import Any, Final
 from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.primitives.text.dates import day_of_text
 from p2pledger.services.importing import hints
-from p2pledger.services.importing.cells import Cell, is_empty, match_value, possible_dates
+from p2pledger.services.importing.cells import Cell, is_empty, match_value, normalise_value, possible_dates
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, SKIP, UNDECIDED, Format
-from p2pledger.services.importing.profiles import Kind, Sample, find_shown_currencies, is_blank, read_isin
+from p2pledger.services.importing.profiles import (
+    Kind,
+    Sample,
+    find_shown_currencies,
+    is_blank,
+    read_currency,
+    read_isin,
+)
 from p2pledger.services.importing.report import Sheet
 from p2pledger.services.importing.roles import Roles, read_entry
 from p2pledger.services.importing.saved_tables import decimal_marks
@@ -79,11 +86,16 @@ def propose(sheet: Sheet, layout: Layout, sample: Sample, format: Format) -> tup
     roles = Roles(layout, sample, format)
     if roles.table not in ("trades", "holdings"):
         unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
-        return replace(sheet, proposals={layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}), None
+        shared = {_label(layout, roles.proposed, at): meaning for at, meaning in roles.proposed.items()}
+        empty = {layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}
+        return replace(sheet, proposals=empty | shared), None
     proposal = _Proposal(layout.names, roles, sample, format)
     meanings = proposal.judge_columns()
     settings = proposal.judge_settings(meanings)
     columns = {_label(layout, meanings, at): meanings[at] for at in sorted(meanings)}
+    if not layout.table:  # Its known headers were too few to show the table, but need no question.
+        known = Layout(layout.names, format, table=roles.table).meanings()
+        sheet = replace(sheet, columns={header: known.get(header, each) for header, each in sheet.columns.items()})
     has_positions = not columns.keys() <= set(layout.names)  # They must not apply to another kind of table.
     if roles.table != layout.table or "table" in layout.missing or has_positions:
         settings["table"] = roles.table
@@ -135,10 +147,20 @@ class _Proposal:
         if at is None:
             return None
         rivals = {layout.label(each): sample.values(each) for each in unused if self._may_replace_codes(at, each)}
-        if not (shown or lacks_amount or rivals):
-            return None
         given = self._format.values.get("instrument", {})
-        return Clues({given.get(text, text) for text in sample.values(at)}, rivals, shown, lacks_amount)
+        codes = {normalise_value(text).upper() for text in self._whole.values(at) if not read_isin(text)}
+        paid_in = self._list_currencies()  # Without them, a ticker may be another market's namesake.
+        untranslated = tuple(sorted(code for code in codes if paid_in and match_value(given, code) is None))
+        if not (shown or lacks_amount or rivals or untranslated):
+            return None
+        traded = {given.get(text, text) for text in sample.values(at)}
+        return Clues(traded, rivals, shown, lacks_amount, untranslated, paid_in)
+
+    def _list_currencies(self) -> frozenset[str]:
+        """Return the currencies that a column or the mapping states."""
+        at = self._layout.places.get("currency")
+        texts = [self._format.defaults.get("currency", "")] if at is None else self._whole.values(at)
+        return frozenset(filter(None, map(read_currency, texts)))
 
     def _may_replace_codes(self, at: int, other: int) -> bool:
         """Return whether a column of tickers or national numbers pairs one to one with the sender's own codes."""
@@ -205,7 +227,7 @@ class _Proposal:
             if self._has_priced_net_amount() and not hints.CHARGE.search(words):
                 return True
             is_further_price = bool(hints.PRICE.search(words)) and "price" in layout.places
-            if is_further_price and "amount" in missing and not hints.ORDER_PRICE.search(words):
+            if is_further_price and "amount" in missing and not hints.OTHER_PRICE.search(words):
                 return False  # The price will give the payment, and nothing shows which of the two was paid.
             return is_confirmed or is_further_price or self._repeats_amount(at) or self._is_unrelated(at)
         if kind is Kind.SIDE:
@@ -474,7 +496,7 @@ class _Proposal:
                 proposed[f"{text[:end]}*" if is_sentence and is_safe else text] = side
             elif name == "side" and self._is_reinvestment(text, places[name]):
                 proposed[text] = "buy"
-            elif not (side or hints.NO_LIVE_TRADE.search(text)):
+            elif not (side or hints.NO_LIVE_TRADE.search(text) or hints.OPEN_OR_CLOSE.search(text)):
                 if not moves_securities or hints.is_cash_event(text):
                     proposed[text] = SKIP
         return proposed

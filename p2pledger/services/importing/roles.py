@@ -9,15 +9,15 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
-from decimal import Decimal
-from typing import Final
+from itertools import product
 
-from p2pledger.primitives.decimals import EXACT, QUOTIENT, exactly
+from p2pledger.primitives.decimals import EXACT
 from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import match_value, possible_dates
 from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
+from p2pledger.services.importing.products import Products
 from p2pledger.services.importing.profiles import Kind, Sample, find_contradictions, is_blank, read_side
 from p2pledger.services.importing.vocabulary import (
     CHARGE,
@@ -29,16 +29,6 @@ from p2pledger.services.importing.vocabulary import (
     WORDS,
     key_of,
 )
-
-_MIN_FITTING_SHARE: Final = 0.8
-_SLACK: Final = Decimal("0.05")
-"""The share by which an amount may differ from quantity times price, beyond the row's charges."""
-_HALF: Final = Decimal("0.5")
-"""The share of an amount that charges may explain. Any small number would otherwise fit."""
-_ROUNDING_SHARE: Final = Decimal("0.0005")
-"""The share of an amount that a rounded price may explain."""
-_HUNDREDTH: Final = Decimal("0.01")
-"""The factor of a price in percent or in pence."""
 
 
 def read_entry(text: str, format: Format) -> str:
@@ -74,6 +64,8 @@ class Roles:
         self.table = format.table or self._choose_table(layout, side)
         if format.table and layout.table not in ("", format.table):
             self.table = layout.table
+        if not self.table:
+            self._propose_for_either_table()
         if self.table not in ("trades", "holdings"):
             return
         self._layout = Layout(layout.names, replace(format, table=self.table), table=self.table)
@@ -103,8 +95,10 @@ class Roles:
         moved = (*counts, *self._having("amount"))
         if events and any(each < 0 for at in moved for each in self.sample.numbers(at) or ()):
             return "trades"
-        may_be_one_day = len(self.sample.rows) < 2 or "counterparty" in self._format.defaults
-        if any(map(self._may_date_trades, events)) or (events and may_be_one_day):
+        is_dated, has_counterparty = any(map(self._may_date_trades, events)), "counterparty" in self._format.defaults
+        if is_dated and has_counterparty:
+            return "trades"
+        if is_dated or (events and (has_counterparty or len(self.sample.rows) < 2)):
             return "trades" * ("side" in layout.places and "table" not in layout.missing)
         return "holdings"
 
@@ -126,11 +120,20 @@ class Roles:
                 entries = [text for text in self.sample.texts(at) if is_hinted or len(text) > 1]
                 sides = [text for text in entries if self._may_be_trade(text, is_hinted=is_hinted)]
                 if sides and (is_hinted or 2 * len(sides) > row_count):
-                    ranks[at] = (is_hinted, len(sides), meaning == "side", -max(map(len, sides)))
+                    plain = sum(not hints.OPEN_OR_CLOSE.search(text) for text in sides)
+                    filled = sum(map(bool, entries))
+                    ranks[at] = (is_hinted, plain, meaning == "side", -max(map(len, sides)), filled)
         return max(ranks, key=ranks.__getitem__, default=None)
 
     def _may_be_trade(self, entry: str, *, is_hinted: bool = True) -> bool:
-        return bool(read_entry(entry, self._format) or (is_hinted and hints.REINVESTMENT.search(entry)))
+        is_special = hints.REINVESTMENT.search(entry) or hints.OPEN_OR_CLOSE.search(entry)
+        return bool(read_entry(entry, self._format) or (is_hinted and is_special))
+
+    def _propose_for_either_table(self) -> None:
+        """Propose the columns that holdings and trades share, if the values prove them."""
+        if self._free(Kind.ISIN) or self._having("instrument"):
+            self._propose_instrument()
+            self._propose_quantity_and_price()
 
     def _propose_for_trades(self, side: int | None) -> None:
         self._propose_fills()
@@ -138,6 +141,7 @@ class Roles:
             self._release(at for at in self._having("kind") if not self._has_words(at, "kind"))
             self._assign("side", side)
             entries = self.sample.texts(side)
+            self._release(at for at in self._having("action") if self._repeats(at, entries))
             trades = self.sample.select(read_entry(text, self._format) for text in entries)
             trades = trades if trades.rows else self.sample.select(map(self._may_be_trade, entries))
             self.sample = trades if trades.rows else self.sample
@@ -150,29 +154,31 @@ class Roles:
         for at in self._hinted(hints.INTEREST, self._free(Kind.NUMBER))[:1] * (not self._having("accrued_interest")):
             self._assign("accrued_interest", at)
         amount = self._propose_amount(quantity, price)
-        self.is_unconverted = self._is_unconverted(quantity, price, amount)
-        self._propose_currencies(amount, price)
+        self.is_unconverted = self._products().is_unconverted(quantity, price, amount)
+        self._propose_currencies(self._single(self._find_payments()) if amount is None else amount, price)
         if not self._having("status"):
             states = self._hinted(hints.STATE, self._free(Kind.TEXT))
             self._assign("status", self._single([at for at in states if self._has_words(at, "status")]))
+
+    def _repeats(self, at: int, entries: Sequence[str]) -> bool:
+        """Return whether a column has values, and each is its row's entry in another spelling."""
+        rows = [(own, entry) for own, entry in zip(self.sample.texts(at), entries, strict=True) if own]
+        return bool(rows) and all(key_of(own) == key_of(entry) for own, entry in rows)
 
     def _propose_for_holdings(self) -> None:
         self._propose_instrument()
         self._propose_parties()
         quantity, price = self._propose_quantity_and_price()
-        if quantity is not None and price is not None and not self._having("market_value"):
+        if quantity is None or price is None:
+            return
+        products = self._products()  # A value that needs an exchange rate cannot check the quantity.
+        if not self._having("market_value"):
             values = [at for at in self._free(Kind.NUMBER) if not hints.COST.search(self._words[at])]
-            fitting = (at for at in values if self._fits(quantity, price, at))
-            self._assign(
-                "market_value", next((at for at in fitting if not self._is_converted(quantity, price, at)), None)
-            )
-        if quantity is not None and price is not None:
-            self._release(at for at in self._having("market_value") if self._is_converted(quantity, price, at))
-
-    def _is_converted(self, quantity: int, price: int, value: int) -> bool:
-        """Return whether a holding's value needs the table's exchange rate. It then cannot check the quantity."""
-        has_rates = any(each not in (0, 1) for at in self._rates() for each in self.sample.numbers(at) or ())
-        return has_rates and self._fits(quantity, price, value) and not self._is_unconverted(quantity, price, value)
+            values = [at for at in values if products.fits(quantity, price, at)]
+            values = [at for at in values if not products.is_converted(quantity, price, at)]
+            exact = [at for at in values if products.is_exact(quantity, price, at)]
+            self._assign("market_value", next(iter(exact or values), None))
+        self._release(at for at in self._having("market_value") if products.is_converted(quantity, price, at))
 
     def _propose_fills(self) -> None:
         """Read a list of orders by its fills, if exactly the orders with the status ``Filled`` have one.
@@ -228,6 +234,7 @@ class Roles:
         coded = [at for at in known if (values := self.sample.values(at)) and not any(" " in x for x in values)]
         codes = self._hinted(hints.SECURITY_CODE, self._free(Kind.TEXT, Kind.NUMBER, Kind.CURRENCY, Kind.SIDE))
         codes = [at for at in codes if not hints.OTHER_SECURITY.search(self._words[at])]
+        codes = [at for at in codes if self.table != "trades" or not known or all(self.sample.texts(at))]
         known_isins = [at for at in known if self.sample.kind(at) is Kind.ISIN]
         coded = [at for at in coded if not any(self._tells_apart(code, at) for code in codes)]
         if any(hints.OPTION_NAME.search(name) for at in known if at not in coded for name in self.sample.values(at)):
@@ -299,36 +306,45 @@ class Roles:
         counts = [at for at in self._hinted(hints.QUANTITY, numbers) if at not in prices]
         counts = [at for at in counts if not hints.PART_OF_QUANTITY.search(self._words[at])]
         counts = self._hinted(hints.FILLED_QUANTITY, numbers) * bool(counts) + counts
-        other_price = hints.COST if self.table == "holdings" else hints.ORDER_PRICE
+        other_price = hints.COST if self.table == "holdings" else hints.OTHER_PRICE
         prices = [at for at in prices if not other_price.search(self._words[at])]
         prices = [at for at in prices if not hints.PART_PRICE.search(self._words[at])]
         counts, prices = self._having("quantity") or counts, self._having("price") or prices
-        products = [*filter(self._may_be_payment, numbers), *self._having("amount", "gross_amount", "market_value")]
-        pairs = [
-            (count, price)
-            for count in counts or numbers * bool(prices)
-            for price in prices or numbers * bool(counts)
-            if count != price and any(self._fits(count, price, at) for at in products if at not in (count, price))
-        ]
+        pairs = self._find_factors(counts or numbers * bool(prices), prices or numbers * bool(counts))
         quantity = self._single([count for count, _ in pairs] or counts)
-        if quantity is not None and not pairs and self._is_exceeded(quantity):
-            quantity = None
+        if quantity is not None and not pairs and quantity not in self._having("quantity"):
+            others = [at for at in numbers if at not in self._rates()]
+            if rivals := self._find_factors(others, prices, is_exact=True):
+                self.proposed |= dict.fromkeys((*counts, *(count for count, _ in rivals)), UNDECIDED)
+            if rivals or self._is_exceeded(quantity):
+                quantity = None
         fitting = [price for count, price in pairs if count == quantity]
         price = fitting[0] if fitting and prices else self._single(fitting or prices)
         self._assign("quantity", quantity)
         self._assign("price", price)
         return quantity, price
 
+    def _find_factors(
+        self, counts: Iterable[int], prices: Iterable[int], *, is_exact: bool = False
+    ) -> list[tuple[int, int]]:
+        """Return the quantities and prices whose product is another column. An exact pair refutes a near one."""
+        products, payments = self._products(), filter(self._may_be_payment, self._free(Kind.NUMBER))
+        amounts = [*payments, *self._having("amount", "gross_amount", "market_value")]
+        triples = [each for each in product(counts, prices, amounts) if len(set(each)) == len(each)]
+        found = [each for each in triples if products.is_exact(*each)]
+        if not (found or is_exact):
+            found = [each for each in triples if products.fits(*each)]
+        return [(count, price) for count, price, _ in found]
+
     def _is_exceeded(self, quantity: int) -> bool:
         """Return whether a part of some position is larger than this column, which is then no whole position."""
-        if self.table != "holdings" or quantity in self._having("quantity"):
+        if self.table == "trades":
             return False
         parts = self._hinted(hints.HELD_PART, self._hinted(hints.QUANTITY, self._free(Kind.NUMBER)))
         wholes = self.sample.numbers(quantity) or ()
         rows = (row for at in parts for row in zip(self.sample.numbers(at) or (), wholes, strict=True))
         return any(part > whole and part > 0 for part, whole in rows)
 
-    @exactly
     def _propose_amount(self, quantity: int | None, price: int | None) -> int | None:
         """Propose the payment. Its distance from quantity times price shows whether it includes the charges."""
         known = self._having("amount")
@@ -338,17 +354,17 @@ class Roles:
         if stated:
             self._assign("amount", self._single(stated))
             return stated[0]
-        free = [at for at in self._hinted(hints.AMOUNT, self._free(Kind.NUMBER)) if self._may_be_payment(at)]
+        free, products = self._find_payments(), self._products()
         if quantity is None or price is None:
             if not known and (sole := self._single(free)) is not None:
                 self._assign("amount", sole)
             return next(iter(self._having("amount")), None)
-        fitting = [at for at in (*known, *free) if self._fits(quantity, price, at)]
+        fitting = [at for at in (*known, *free) if products.fits(quantity, price, at)]
         # A second quantity would fit any price near 100, as a percentage.
         others = (at for at in self._free(Kind.NUMBER) if self._single([quantity, at]) is None)
         unhinted = filter(self._may_be_payment, others)
-        fitting = fitting or [at for at in unhinted if self._fits(quantity, price, at)]
-        nets = [at for at in fitting if self._includes_charges(quantity, price, at)]
+        fitting = fitting or [at for at in unhinted if products.fits(quantity, price, at)]
+        nets = [at for at in fitting if products.includes_charges(quantity, price, at)]
         choices = nets or fitting
         signed = [at for at in choices if any(each < 0 for each in self.sample.numbers(at) or ())]
         amount = self._single(self._hinted(hints.NET_AMOUNT, choices) or choices)
@@ -360,8 +376,11 @@ class Roles:
             self.proposed[amount] = NET_AMOUNT
         elif amount not in known:
             self._assign("amount", amount)
-            self.proposed[amount] = "gross_amount" if any(self._charges()) else "amount"
+            self.proposed[amount] = "gross_amount" if any(products.charges) else "amount"
         return amount
+
+    def _find_payments(self) -> list[int]:
+        return [at for at in self._hinted(hints.AMOUNT, self._free(Kind.NUMBER)) if self._may_be_payment(at)]
 
     def _may_be_payment(self, at: int) -> bool:
         others = hints.RESULT, hints.CHARGE, hints.RATE, hints.QUANTITY
@@ -385,7 +404,9 @@ class Roles:
             quoted = self._single(self._hinted(hints.QUOTE_CURRENCY, others)) if quoted is None else quoted
             self._assign("price_currency", quoted)
         if not self._having("charge_currency"):
-            self._assign("charge_currency", self._single(self._hinted(hints.FEE, self._free(Kind.CURRENCY))))
+            free = [at for at in self._free(Kind.CURRENCY) if at != currency]
+            beside = [at for at in self._find_trailing_units(free) if at - 1 in self._charges() and self._words[at]]
+            self._assign("charge_currency", self._single(self._hinted(hints.FEE, free) or beside))
         if not self._having("exchange_rate") and (self._having("price_currency") or has_unit):
             self._assign("exchange_rate", self._single(self._rates()))
 
@@ -403,64 +424,32 @@ class Roles:
             return True
         return not CURRENCY_CODES.isdisjoint(self._layout.names[number].replace("(", " ").replace(")", " ").split())
 
-    @exactly
-    def _is_unconverted(self, quantity: int | None, price: int | None, amount: int | None) -> bool:
-        counts, prices, amounts = map(self.sample.numbers, (quantity, price, amount))
-        if not (counts and prices and amounts):
-            return False
-        for count, each, paid, charges in zip(counts, prices, amounts, self._charges(), strict=True):
-            distance = abs(abs(paid) - abs(count * each))
-            if min(distance, abs(distance - charges)) > _HUNDREDTH + abs(paid) * _ROUNDING_SHARE:
-                return False
-        return any(amounts)
-
     def _currency_of(self, number: int | None, columns: Sequence[int]) -> int | None:
         if number is None:
             return None
         named = [at for at in columns if self._words[number] and self._words[number] in self._words[at]]
-        return self._single(named or [at for at in columns if at == number + 1 and not self._words[at]])
+        return self._single(named or [at for at in self._find_trailing_units(columns) if at == number + 1])
+
+    def _find_trailing_units(self, columns: Iterable[int]) -> list[int]:
+        """Return the columns that belong to the number on their left: without a header, or with a repeated one."""
+        found = []
+        for at in columns:
+            alike = [each for each, words in enumerate(self._words) if words == self._words[at]]
+            are_after = all(each > 0 and self._is_number(each - 1) for each in alike)
+            are_before = all(self._is_number(each + 1) for each in alike)
+            if not self._words[at] or (len(alike) > 1 and are_after and not are_before):
+                found.append(at)
+        return found
 
     def _rates(self) -> list[int]:
         return self._having("exchange_rate") or self._hinted(hints.RATE, self._free(Kind.NUMBER))
 
-    @exactly
-    def _charges(self) -> list[Decimal]:
-        """Return the sum of all that may be charges or interest, for each row."""
-        columns = [*self._having(CHARGE, "accrued_interest"), *self._hinted(hints.CHARGE, self._free(Kind.NUMBER))]
-        numbers = [[Decimal(0)] * len(self.sample.rows), *filter(None, map(self.sample.numbers, columns))]
-        return [sum(map(abs, row), Decimal(0)) for row in zip(*numbers, strict=True)]
+    def _charges(self) -> list[int]:
+        """Return the columns that may be charges or interest."""
+        return [*self._having(CHARGE, "accrued_interest"), *self._hinted(hints.CHARGE, self._free(Kind.NUMBER))]
 
-    @exactly
-    def _differences(self, quantity: int, price: int, amount: int) -> list[tuple[Decimal, Decimal, Decimal]]:
-        """Return each priced row's amount, its distance from the nearest product, and its charges."""
-        counts, prices, amounts = map(self.sample.numbers, (quantity, price, amount))
-        if not (counts and prices and amounts):
-            return []
-        rates, found = [each for at in self._rates() if (each := self.sample.numbers(at))], []
-        for row, charges in enumerate(self._charges()):
-            if gross := abs(counts[row] * prices[row]):
-                stated = [each[row] for each in rates if each[row]]
-                factors = [Decimal(1), *stated, *(QUOTIENT.divide(1, rate) for rate in stated)]
-                products = [gross * factor * scale for factor in factors for scale in (1, _HUNDREDTH)]
-                paid = abs(amounts[row])
-                found.append((paid, min(abs(paid - product) for product in products), charges))
-        return found
-
-    @exactly
-    def _fits(self, quantity: int, price: int, amount: int) -> bool:
-        rows = self._differences(quantity, price, amount)
-        fitting = sum(
-            bool(paid) and distance <= paid * _SLACK + min(charges, paid * _HALF) for paid, distance, charges in rows
-        )
-        return bool(rows) and fitting >= _MIN_FITTING_SHARE * len(rows)
-
-    @exactly
-    def _includes_charges(self, quantity: int, price: int, amount: int) -> bool:
-        """Return whether the charges explain an amount better than their absence. A total may count them twice."""
-        rows = self._differences(quantity, price, amount)
-        as_gross = sum(distance for _, distance, _ in rows)
-        as_net = min(sum(abs(distance * times - charges) for _, distance, charges in rows) for times in (1, 2))
-        return 2 * as_net < as_gross
+    def _products(self) -> Products:
+        return Products(self.sample, self._charges(), self._rates())
 
     def _having(self, *meanings: str) -> list[int]:
         return [at for at, meaning in enumerate(self._meanings) if meaning in meanings]

@@ -86,13 +86,16 @@ class Clues(NamedTuple):
 
     ``codes`` name its securities. ``candidates`` has the texts of the other columns that might, by header.
     ``possible_currencies`` are those of the amounts' sign, if the table lacks a currency. ``lacks_amount``: only its
-    prices give the payments.
+    prices give the payments. ``untranslated`` are the codes that the mapping lacks, also of rows that cannot be read
+    yet, and ``paid_in`` the currencies of all rows.
     """
 
     codes: set[str]
     candidates: dict[str, set[str]]
     possible_currencies: tuple[str, ...]
     lacks_amount: bool
+    untranslated: tuple[str, ...] = ()
+    paid_in: frozenset[str] = frozenset()
 
 
 class Staging:

@@ -11,6 +11,7 @@ from typing import Final
 
 from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
 from p2pledger.primitives.text.saved_text import normalise_spaces
+from p2pledger.services.importing.hints import WORDS_BY_ENCODING
 from p2pledger.services.importing.saved_tables import BadRow
 
 _CHUNK: Final = 65_536
@@ -22,7 +23,6 @@ _GARBLED: Final = re.compile("[A-Za-z][\u3400-\u9fff][a-z]|[\xa1-\xff]{4}")
 """Matches Western text that was decoded as Chinese, and the reverse."""
 _NOT_WESTERN: Final = re.compile(rb"[\x80-\xff]{3}|[\0\x81\x8d\x8f\x90\x9d]|[a-z][\xa3\xb3\xb9\xbf][a-z]")
 """Matches bytes that are no text in cp1252. The last are signs there, but letters of a word in cp1250."""
-_CHINESE_HEADER: Final = re.compile("证券|成交|日期|数量|名称|代码|金额")
 
 
 def is_unicode(encoding: str) -> bool:
@@ -72,14 +72,19 @@ def _require_not_garbled(path: Path, encoding: str) -> None:
 
 
 def guess_encoding(path: Path) -> str:
-    """Return the encoding to propose for a file that is not Unicode: Chinese or Western; "" if neither is evident."""
+    """Return the encoding to propose for a file that is not Unicode, by its everyday words; "" if none is evident."""
     with path.open("rb") as file:
         data = file.read(_CHUNK)
     with suppress(UnicodeDecodeError):
         codecs.getincrementaldecoder("utf-8")().decode(data)
         return ""
-    if _CHINESE_HEADER.search(data.decode("gb18030", "replace")):
-        return "gb18030"
+    counts = {}
+    for encoding, words in WORDS_BY_ENCODING.items():
+        text = data.decode(encoding, "replace").lower()
+        counts[encoding] = sum(word in text for word in words.split())
+    if most := max(counts.values()):
+        best = [encoding for encoding, count in counts.items() if count == most]
+        return best[0] if len(best) == 1 else ""
     return "" if _NOT_WESTERN.search(data) else "cp1252"
 
 

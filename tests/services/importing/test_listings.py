@@ -99,6 +99,19 @@ def test_an_issuers_ticker_does_not_replace_the_code_of_its_bond_or_warrant(tmp_
     assert questions(text) == [f'"{code}" = "?"']
 
 
+def test_a_ticker_with_its_name_is_translated_only_if_both_agree(tmp_path, directory):
+    text, _ = compare(tmp_path, directory, "Security,Qty,Day Gain\nSLW Sallow Rail,5,1.5\nSLW Quince Foods,5,1.5")
+    assert questions(text) == ['"SLW QUINCE FOODS" = "?"']
+
+
+def test_a_ticker_is_translated_while_its_rows_side_is_open(tmp_path, directory):
+    lines = ["Date,B/S,Symbol,Qty,Amount,Ccy", *(f"{TODAY},SS,{code},5,50.00,USD" for code in ("SLW", "QNC"))]
+    (path := tmp_path / "t.csv").write_text("\n".join(lines))
+    text, _ = try_draft(lambda x: import_market_sync(path, directory, dry_run=True, format=x), Format(defaults=FIRMS))
+    assert f'"SLW" = "{SHARE}@CSDC"' in text
+    assert FOREIGN not in text
+
+
 def test_a_security_named_like_cash_is_not_skipped(tmp_path, directory):
     text, comparison = compare(tmp_path, directory, "Symbol,Qty,Price,Day Gain,Value\nSLW,3,5,1.5,15\nCASH,,,,67.80")
     assert "CASH" not in text

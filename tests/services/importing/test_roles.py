@@ -324,7 +324,79 @@ def test_neither_a_class_nor_an_underlying_names_the_security(tmp_path, text, co
 
 def test_polish_text_is_not_drafted_as_western(tmp_path):
     (path := tmp_path / "t.csv").write_text(f"ISIN;Giełda;Liczba\n{BOND};GPW;3", "cp1250")
+    assert guess_encoding(path) == "cp1250"
+    path.write_text(f"ISIN;Udziały\n{BOND};3", "cp1250")
     assert guess_encoding(path) == ""
+
+
+MARKETS = {
+    "cp932": ("約定日,銘柄コード,売買,約定数量,約定単価,手数料,受渡金額,通貨", "買付", "売付"),
+    "cp949": ("거래일자,종목코드,매매구분,체결수량,체결단가,수수료,정산금액,통화", "매수", "매도"),
+    "cp950": ("成交日期,股票代號,買賣別,股數,單價,手續費,淨收付,幣別", "買進", "賣出"),
+    "cp1250": ("Czas transakcji,Papier,K/S,Ilość,Cena,Opłata,Wartość,Waluta", "K", "S"),
+    "cp1252": ("Handelsdag,Papir,Type,Antall,Pris,Gebyr,Beløp,Mynt", "Kjøpt", "Solgt"),
+}
+
+
+@pytest.mark.parametrize("encoding", MARKETS)
+def test_a_markets_own_encoding_and_words_need_no_question(tmp_path, encoding):
+    header, buy, sell = MARKETS[encoding]
+    text = (
+        f"{header}\n2026-03-16,{BOND},{buy},10,50.25,1.50,504.00,EUR\n2026-03-17,{NOTE},{sell},4,20.00,1.00,79.00,USD"
+    )
+    drafted, rows = draft(tmp_path, text, encoding)
+    assert questions(drafted) == []
+    assert terms(rows) == [f"2026-03-16 Ann {BOND} 10 504 EUR", f"2026-03-17 Bo {NOTE} 4 79 USD"]
+
+
+def test_an_unrecognised_table_asks_only_about_its_open_columns(tmp_path):
+    text = f"Symbol,ISIN,Sector,Qty Available,Qty Long Term\nOS31,{BOND},Rail,20,10"
+    drafted, _ = draft(tmp_path, text, defaults={"party": "Ann"})
+    assert questions(drafted) == ['"Qty Available" = "?"', '"Qty Long Term" = "?"']
+
+
+def test_an_exact_product_refutes_a_near_one(tmp_path):
+    text = f"ISIN,Settled Units,Traded Units,Price,Market Value\n{BOND},99,100,2.50,250.00\n{NOTE},49,50,3.00,150.00"
+    _, rows = draft(tmp_path, text, defaults={"party": "Ann"})
+    assert [cells["quantity"] for _, cells in rows] == ["100", "50"]
+
+
+def test_a_quantity_that_the_values_refute_is_a_question(tmp_path):
+    text = f"ISIN,Daily Volume,Held,Price,Market Value\n{BOND},9000,100,2.50,250.00\n{NOTE},700,50,3.00,150.00"
+    drafted, _ = draft(tmp_path, text, defaults={"party": "Ann"})
+    assert {'"Daily Volume" = "?"', '"Held" = "?"'} <= set(questions(drafted))
+
+
+@pytest.mark.parametrize(
+    ("header", "cells", "currencies"),
+    [
+        ("Kurs,Waluta,Net Amount,Waluta", "50.25,USD,2010.00,PLN", ['"#8" = "currency"  # proposed']),
+        ("Waluta,Net Amount,Waluta,Kurs", "PLN,2010.00,USD,50.25", []),
+    ],
+)
+def test_a_repeated_currency_belongs_to_the_number_before_it_only_if_all_do(tmp_path, header, cells, currencies):
+    drafted, _ = draft(tmp_path, f"Date,B/S,ISIN,Qty,{header}\n2026-03-16,Buy,{BOND},10,{cells}")
+    assert [line for line in drafted.splitlines() if '= "currency"' in line] == currencies
+
+
+def test_opening_and_closing_trades_are_asked_about_once_and_never_skipped(tmp_path):
+    text = """Date,Sub Type,Action,Symbol,Root Symbol,Quantity,Net Amount,Currency
+2026-03-16,Buy to Open,BUY_TO_OPEN,SLW,,10,-502.50,USD
+2026-03-16,Sell to Open,SELL_TO_OPEN,SLW 260918C00025000,SLW,1,80.00,USD
+2026-03-17,Credit Interest,,,,0,0.10,USD"""
+    drafted, _ = draft(tmp_path, text)
+    assert questions(drafted) == ['"Buy to Open" = "?"', '"Sell to Open" = "?"']
+    assert '"Root Symbol" = "ignore"' in drafted
+
+
+def test_a_second_sections_header_and_summary_do_not_hide_the_numbers(tmp_path):
+    text = f"""Paper,Held Units,Cost Price,Last Quote,Day Gain,Worth
+{BOND},100,2.40,2.50,1.00,250.00
+Worth,Gain,Gain %
+Fund,Held Units,Cost Price,Last Quote,Day Gain,Worth
+{NOTE},50,2.00,3.00,1.00,150.00"""
+    drafted, _ = draft(tmp_path, text, defaults={"party": "Ann"})
+    assert '"Held Units" = "quantity"' in drafted
 
 
 def positions(folder, *rows):
