@@ -162,7 +162,7 @@ QUOTE_CURRENCY: Final = re.compile(r"price|kurs|quot|instrument|security|asset|l
 DIRECTION: Final = re.compile(r"^(?!.*(?:term|period|gain)).*(?:direction|\bside\b|\blong\b|\bshort\b|position|^l s$)")
 """Matches the header of a column that tells long positions from short ones. A tax lot's term has the same words."""
 OTHER_SECURITY: Final = re.compile(r"underlying|\broot\b|basiswert|\bold\b|\bnew\b|prev")
-OPTION_NAME: Final = re.compile(r"\b(?:call|put)\b.*\d|\d.*\b(?:call|put)\b|\d ?[CP]\b", re.IGNORECASE)
+OPTION_NAME: Final = re.compile(r"\b(?:call|put)\b.*\d|\d.*\b(?:call|put)\b|\d ?[CP]\b|\d{6}[CP]\d", re.IGNORECASE)
 """Matches the name of an option, whose row may have the ticker of its underlying."""
 CASH_LINE: Final = re.compile(
     r"^(?!.*\b(?:ltd|limited|inc|corp|plc|ag|sa|nv|fund|fonds|etf|trust)\b)"

@@ -86,7 +86,8 @@ def propose(sheet: Sheet, layout: Layout, sample: Sample, format: Format) -> tup
     roles = Roles(layout, sample, format)
     if roles.table not in ("trades", "holdings"):
         unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
-        shared = {_label(layout, roles.proposed, at): meaning for at, meaning in roles.proposed.items()}
+        meanings = dict.fromkeys(roles.released, UNDECIDED) | roles.proposed
+        shared = {_label(layout, meanings, at): meaning for at, meaning in meanings.items()}
         empty = {layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}
         return replace(sheet, proposals=empty | shared), None
     proposal = _Proposal(layout.names, roles, sample, format)

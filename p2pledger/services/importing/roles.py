@@ -234,7 +234,6 @@ class Roles:
         coded = [at for at in known if (values := self.sample.values(at)) and not any(" " in x for x in values)]
         codes = self._hinted(hints.SECURITY_CODE, self._free(Kind.TEXT, Kind.NUMBER, Kind.CURRENCY, Kind.SIDE))
         codes = [at for at in codes if not hints.OTHER_SECURITY.search(self._words[at])]
-        codes = [at for at in codes if self.table != "trades" or not known or all(self.sample.texts(at))]
         known_isins = [at for at in known if self.sample.kind(at) is Kind.ISIN]
         coded = [at for at in coded if not any(self._tells_apart(code, at) for code in codes)]
         if any(hints.OPTION_NAME.search(name) for at in known if at not in coded for name in self.sample.values(at)):
