@@ -275,6 +275,8 @@ class _Draft:
         is_priced = any("price" in sheet.columns.values() for sheet in self._report.sheets) and not self._asked
         if needed := [name for name in self._missing if name in _PER_ROW and not (name == "amount" and is_priced)]:
             yield f"# Which header gives the {' and the '.join(needed)}?"
+        if "side" in needed:
+            yield '# If all rows are purchases, or all are sales, give the side as "buy" or "sell" under [defaults].'
         yield from _pairs(dict.fromkeys(self._asked, UNDECIDED))
         yield from self._answer(self._format.columns, self._given.columns)
 
