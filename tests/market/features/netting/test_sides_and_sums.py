@@ -110,14 +110,14 @@ def test_the_side_of_a_transformed_trade_has_the_agreed_principal_legs_without_t
     assert agreed == [(DEALER, SHARE, 10), (BOB, CASH, 1_000)]
 
 
-def test_the_surety_bears_its_part_of_a_side_that_a_reverse_split_has_rounded_away():
+def test_the_surety_bears_its_part_of_a_side_that_a_split_would_take_beyond_64_bits():
     """Alice has sold shares for 2.00 less than their price, and her cap bears 0.50 of that. Bob holds the trade."""
-    world = with_outturns(house(central="dealer", alice={SHARE: 10, CASH: 50}, bob={CASH: 250}))
+    world = with_outturns(house(central="dealer", alice={CASH: 50}, bob={CASH: 250}))
     join(world, "alice", cap=50, cover={CASH: 50})
     join(world, "bob", cap=250, cover={CASH: 250})
-    publish(world, SHARE, "1")
-    world.do([made := traded(shares(10, 800)), SetHold(made.id, BOB, True)], "sse", "bob")
-    reorganise(world, terms_of(ReorganisationKind.SPLIT, outturn(SHARE, 1, 20)))
+    publish(world, SHARE, "0.000000000000000001")
+    world.do([made := traded(shares(10**19, 800)), SetHold(made.id, BOB, True)], "sse", "bob")
+    reorganise(world, MANDATORY["split"])
     assert losses(world, "alice") == {DEALER: (50, 0, 50), BOB: (150, 0, 150)}
 
 
