@@ -137,3 +137,42 @@ def test_a_price_from_before_version_7_is_listed_in_the_ledgers_only_currency():
     quote(world, {BOND: "2"})
     [line] = told(world, PublishedValues, "published_values", AUDITOR, asset_text(BOND), b"").lines
     assert (line.value, line.currency) == ("2", "CNY")
+
+
+@pytest.mark.parametrize(("eligible", "pledges"), [((BOND,), {CASH: 10_000, BOND: 10}), ((), {BOND: 10})])
+def test_under_version_8_a_close_out_waits_for_no_price_that_it_does_not_need(eligible, pledges):
+    """The mark is 100.00, and Bob misses a repayment of 200.00."""
+    world = market(rules_version=8)
+    instalment = {
+        "arrayCycleAnchorDateOfPrincipalRedemption": [on(0, "23:00")],
+        "arrayNextPrincipalRedemptionPayment": ["200"],
+        "arrayIncreaseDecrease": ["DEC"],
+    }
+    identifier = lent(world, contractType="LAX", notionalPrincipal="300", maturityDate=on(9), **instalment)
+    secure(world, identifier, "bob", pledges)
+    quote(world, {"MARK": "100"})
+    listed = tuple(Eligible(asset, NO_RATE) for asset in eligible)
+    world.do(AgreeMargin(identifier, CASH, 10**6, 10**6, "MARK", listed), "alice", "bob")
+    run(world, at(TODAY + 1, 0, 1))
+    assert row_of(world, identifier).status is ContractStatus.DEFAULTED
+
+
+@pytest.mark.parametrize(("rules", "pledges", "gains"), [(4, {"bob": 20_000}, {CASH: 20_000}), (6, {"alice": 500}, {})])
+def test_up_to_version_6_only_the_defaulter_of_an_unpriced_exchange_forfeits_collateral(rules, pledges, gains):
+    world = market(rules_version=rules)
+    identifier = sign(world, forward(maturityDate=on(0, "12:00"), gracePeriod="P0D"))
+    for name, money in pledges.items():
+        secure(world, identifier, name, {CASH: money})
+    leave(world, "bob", 0, BOND)
+    assert finish(world, identifier) == ("defaulted", gains, {})
+
+
+def test_under_version_4_a_coupon_that_is_paid_before_its_date_does_not_reduce_the_margin():
+    """Saturday's coupon is paid on Friday."""
+    world = market(rules_version=4)
+    coupon = {"cycleAnchorDateOfInterestPayment": on(5), "businessDayConvention": "CSP", "calendar": "MF"}
+    identifier = sign(world, bullet(maturityDate=on(9), nominalInterestRate="3.65", **coupon))
+    run(world, at(TODAY + 4, 1))
+    world.do(AgreeMargin(identifier, CASH), "alice", "bob")
+    world.block()
+    assert world.holding("bob", CASH).locked == 10_000

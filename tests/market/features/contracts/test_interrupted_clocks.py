@@ -82,3 +82,4 @@ def test_each_attempt_that_replaces_redeemed_bonds_costs_1_more(backlog, cost):
         crowd(world, at(TODAY + 1, 11, 30), backlog)
         world.wait_until(at(TODAY + 1, 11, 30))
     assert world.wait_until(at(TODAY + 1, 11, 40)).due.cost == cost
+    assert world.wait_until(at(TODAY + 1, 12, 40)).due.cost == 8

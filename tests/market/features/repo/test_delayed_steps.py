@@ -164,6 +164,26 @@ def test_an_order_that_has_expired_stops_no_amendment_while_a_backlog_delays_its
     assert world.judged(NO_CALLS, *BOTH, at_ms=at(TODAY, 15, 1))[0] == "ok"
 
 
+def test_an_overdue_call_does_not_make_a_stop_postpone_a_later_one():
+    world = market(HALF_PAST)
+    world.do([TERMS, repo(PLEDGED_REPO, end_day=0)], *BOTH)
+    for day, price in ((1, "0.8"), (2, "0.6")):
+        quote(world, {BOND: price}, day)
+    run(world, at(TODAY, 15))
+    leave(world, "alice")
+    run(world, at(TODAY + 3, 13, 50))
+    stopped(world, at(TODAY + 3, 14))
+    run(world, at(TODAY + 3, 15))
+    assert [call.deadline_ms for call in agreement(world).calls] == [CUT_OFF_MS + at(1), CUT_OFF_MS + at(2)]
+
+
+@pytest.mark.parametrize(("rules", "lost_ms"), [(4, 0), (5, 2 * HOUR_MS)])
+def test_from_version_5_on_an_outage_postpones_a_deadline(rules, lost_ms):
+    world, identifier = late_end(1, rules_version=rules)
+    world.wait_until(RETRY_MS + 2 * HOUR_MS)
+    assert row(world, identifier).delay.deadline_ms == CUT_OFF_MS + at(1) + lost_ms
+
+
 # Shared valuations
 
 
