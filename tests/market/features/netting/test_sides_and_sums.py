@@ -51,6 +51,7 @@ from tests.market.features.netting.house import (
 )
 from tests.market.features.obligations.obligations import debts
 from tests.market.features.settlement import fails
+from tests.market.interplay.delays import funded
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, leg, marked, state
 
@@ -119,6 +120,19 @@ def test_the_surety_bears_its_part_of_a_side_that_a_split_would_take_beyond_64_b
     world.do([made := traded(shares(10**19, 800)), SetHold(made.id, BOB, True)], "sse", "bob")
     reorganise(world, MANDATORY["split"])
     assert losses(world, "alice") == {DEALER: (50, 0, 50), BOB: (150, 0, 150)}
+
+
+def test_a_defaulter_owes_her_surety_its_part_of_her_side_and_the_central_counterparty_the_rest():
+    """Alice has sold shares for 2.00 less than their price, and her cap bears 0.50 of that. Bob holds the trade."""
+    world = house(central="dealer", alice={CASH: 50}, bob={CASH: 250})
+    join(world, "alice", cap=50, cover={CASH: 50})
+    join(world, "bob", cap=250, cover={CASH: 250})
+    publish(world, SHARE, "1")
+    world.do([made := traded(shares(10, 800)), SetHold(made.id, BOB, True)], "sse", "bob")
+    run(world)
+    world.do(DeclareDefault(ALICE, NET), "dealer")
+    run(world, 0)
+    assert {creditor: line[0] for creditor, line in losses(world, "alice").items()} == {DEALER: 50, BOB: 150}
 
 
 # Amounts beyond 64 bits
@@ -234,6 +248,21 @@ def test_from_version_9_on_a_close_out_counts_a_dividend_from_before_two_reorgan
     reorganise(world, terms_of(ReorganisationKind.MERGER, outturn(NEW_SHARE, 1)))
     declare_default(world)
     assert losses(world, "bob") == {ALICE: (claim, claim, 0)}
+
+
+def test_under_version_9_a_close_out_at_the_price_before_a_merger_counts_no_later_dividend():
+    """That price includes all later income. Bob has sold ten shares for 8.00, which are worth 10.00."""
+    world = with_outturns(house(bob={CASH: 300}))
+    world.rules_version = 9
+    join(world, "alice")
+    join(world, "bob", cover={CASH: 300})
+    publish(world, SHARE, "1")
+    world.do(traded([leg("bob", "alice", SHARE, 10), leg("alice", "bob", CASH, 800)], settle_day=TODAY + 1), "sse")
+    reorganise(world, terms_of(ReorganisationKind.MERGER, outturn(NEW_SHARE, 1)))
+    funded(world, NEW_SHARE, TODAY + 1)
+    fails.run(world, at(TODAY + 2, 9))
+    declare_default(world)
+    assert losses(world, "bob") == {ALICE: (200, 200, 0)}
 
 
 def test_a_loss_of_version_4_does_not_become_an_obligation_with_the_next_shortfall():

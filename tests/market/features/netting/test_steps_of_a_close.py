@@ -162,6 +162,44 @@ def test_a_removed_sale_keeps_no_paid_in_units_from_a_side_that_settles_at_once(
     assert (world.free("alice", CASH), world.holding("alice", BOND).total) == (1_000, 1)
 
 
+def above_her_cap(**holdings):
+    """A bond is worth 1.40, and no member has a cap. So Alice's sale to Bob settles at once, or is not guaranteed."""
+    world = house(central="dealer", alice={BOND: 10}, dealer={CASH: 1_000}, **holdings)
+    join(world, "alice", "bob")
+    publish(world, BOND, "1.4")
+    return world
+
+
+@pytest.mark.parametrize(("bought", "sold"), [(5, 5), (15, 5)], ids=["her other trades cancel out", "they bring more"])
+def test_her_other_trades_keep_no_units_from_a_side_that_settles_at_once(bought, sold):
+    world = above_her_cap(carol={BOND: bought}, dave={CASH: 100})
+    trade(world, "carol", "alice", bought, 100)
+    trade(world, "alice", "dave", sold, 100)
+    trade(world, "alice", "bob")
+    run(world)
+    assert (world.free("alice", CASH), world.free("alice", BOND)) == (1_000, bought - sold)
+
+
+def test_units_that_are_committed_to_another_sale_do_not_settle_a_side_at_once():
+    """Dave needs the cycle to pay for Alice's committed bonds. She buys ten more from Carol."""
+    world = above_her_cap(carol={BOND: 10}, broker={CASH: 100})
+    trade(world, "alice", "bob")
+    world.do(CommitUnits(ALICE, SSE, BOND, 10), "alice")
+    for seller, buyer in (("alice", "dave"), ("dave", "broker"), ("carol", "alice")):
+        trade(world, seller, buyer, 10, 100)
+    run(world)
+    assert (first_cycle(world).novated, world.free("alice", BOND), world.free("broker", BOND)) == (0, 10, 10)
+
+
+def test_committed_units_follow_their_trade_into_its_side_when_the_buyer_is_short():
+    world = house(central="dealer", alice={BOND: 10})
+    join(world, "alice", "bob")
+    world.do(CommitUnits(ALICE, SSE, BOND, 10), "alice")
+    trade(world, "alice", "bob")
+    run(world)
+    assert (first_cycle(world).novated, world.holding("alice", BOND).locked) == (1, 10)
+
+
 # Record dates and closed registers
 
 

@@ -9,7 +9,8 @@ from p2pledger.market.features.netting import closing, defaults
 from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.settlement.rows import NEVER
 from p2pledger.market.holdings.due import DueKind
-from p2pledger.primitives.market.netting import DeclareDefault
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, PostCover
 from p2pledger.primitives.responses.netting import NettingMarket
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, with_outturns
 from tests.market.features.netting.house import NET, cleared, house, join, losses, publish, read, run, traded
@@ -135,3 +136,22 @@ def test_a_default_waits_only_for_postponed_trades_that_may_be_its_own(monkeypat
     run(world, at(TODAY + 1, 10))
     declare_default(world)
     assert (default_of(world).ended != NEVER) == has_ended
+
+
+def test_a_default_scans_the_queue_at_once_although_a_closing_cycle_has_found_a_price_missing():
+    world = members()
+    publish(world, BOND, "1")
+    trades = bought(world, SHARE, days=0), bought(world, BOND)
+    world.do([DeclareDefault(BOB, NET), CloseCycle(NET, 1)], "sse")
+    run(world, 0)
+    assert [state(world, each).is_open for each in trades] == [True, False]
+
+
+@pytest.mark.parametrize(("price", "pledged"), [(1_300, 0), (1_301, 5)])
+def test_cover_without_a_price_stays_pledged_while_a_claim_is_unpaid(price, pledged):
+    world = members()
+    world.do([Issue(SHARE, BOB, 5), PostCover(BOB, NET, SHARE, 5)], "issuer", "bob")
+    publish(world, BOND, "1")
+    bought(world, BOND, price)
+    declare_default(world)
+    assert (world.free("alice", CASH), world.holding("bob", SHARE).locked) == (300, pledged)

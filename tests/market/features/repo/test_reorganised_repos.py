@@ -4,7 +4,9 @@ import pytest
 
 from p2pledger.market.conditions.limits import LimitRow
 from p2pledger.market.features.repo.rows import debts_under
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
+from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.market.repos import EndRepo
 from tests.market.features.contracts.endings import debts, leave
@@ -83,3 +85,24 @@ def test_rights_that_are_owed_as_income_become_an_obligation_if_they_lapse_witho
     run(world, at(TODAY + 8, 15))
     reorganise(world, lapse_of(NEW_SHARE, SHARE))
     assert (debts_under(world.books, TERMS.id), debts(world)) == ([], {("bob", NEW_SHARE): 140})
+
+
+def test_a_successor_returns_to_the_seller_without_its_holder_rules():
+    world = market()
+    identifier = started(world, asset=SHARE, units=70, end_day=TODAY + 1)
+    reorganise(world, terms_of(ReorganisationKind.MERGER, outturn(NEW_SHARE, 1)))
+    world.do(SetHolderRules(account("csdc"), NEW_SHARE, required=("kyc",)), "csdc")
+    run(world, at(TODAY + 1, 14, 1))
+    assert (row(world, identifier).status.name, world.free("alice", NEW_SHARE)) == ("ENDED", 1_000)
+
+
+def test_rights_are_passed_on_as_income_without_their_holder_rules():
+    world = market()
+    started(world, asset=SHARE, units=70)
+    leave(world, "bob", 0, SHARE)
+    open_trades.pay(world, "rights")
+    run(world, at(TODAY + 1, 9))
+    rules = SetHolderRules(account("csdc"), NEW_SHARE, required=("kyc",))
+    world.do([Issue(NEW_SHARE, BOB, 140), rules], "issuer", "csdc")
+    run(world, at(TODAY + 1, 11))
+    assert world.free("alice", NEW_SHARE) == 2 * 1_000
