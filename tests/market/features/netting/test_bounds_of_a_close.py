@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.market.features.netting import removal
-from p2pledger.market.features.netting.cycles import CycleRow, Phase, available, piece_of
+from p2pledger.market.features.netting import removal, retention
+from p2pledger.market.features.netting.cycles import CycleRow, Entry, Net, Phase, available, piece_of
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.orders import Power
@@ -83,3 +83,17 @@ def test_a_step_of_restoring_ends_once_its_budget_is_spent():
         world.block()
         removed.append(first_cycle(world).removed)
     assert list(dict.fromkeys(removed)) == [4, 3, 2, 1, 0]
+
+
+@pytest.mark.parametrize(("batch", "cost"), [(3, 4), (5, 6), (7, 7)])
+def test_a_cycle_retires_one_batch_of_rows_at_a_time_and_marks_what_remains(monkeypatch, batch, cost):
+    """It has four nets and two entries."""
+    monkeypatch.setattr(retention, "_BATCH", batch)
+    world = house(alice={BOND: 20}, bob={CASH: 2_000})
+    world.do([traded(dvp()) for _ in range(2)], "sse")
+    run(world)
+    books = world.books
+    [(key, row), _] = books.rows(CycleRow)
+    assert retention.RETENTIONS[0].retire(books, world.place, key, row) == cost
+    left = [each for kind in (Net, Entry) for each in books.rows(kind)]
+    assert (len(left), any(books.rows(retention.CycleRemains))) == (7 - cost, batch < 7)

@@ -135,6 +135,21 @@ def test_a_defaulter_owes_her_surety_its_part_of_her_side_and_the_central_counte
     assert {creditor: line[0] for creditor, line in losses(world, "alice").items()} == {DEALER: 50, BOB: 150}
 
 
+def test_a_gain_that_has_been_paid_is_not_owed_again_at_a_default():
+    world = cleared()
+    side = directly(world, dvp("dealer", "bob", 10, 800))
+    run(world)
+    cancel(world, side)
+    fails.run(world, at(TODAY, 14, 1))
+    declare_default(world)
+    assert (world.free("bob", CASH), debts(world)) == (300 + 200, [])
+
+
+@pytest.mark.parametrize(("owes", "loss"), [(4, 1), (5, 0), (6, 0)])
+def test_a_creditor_that_owes_more_than_its_claim_has_no_loss(owes, loss):
+    assert Debt(owed=5, owes=owes).loss == loss
+
+
 # Amounts beyond 64 bits
 
 HUGE = 2 * 10**17

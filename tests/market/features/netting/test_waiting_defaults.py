@@ -10,7 +10,9 @@ from p2pledger.market.features.netting.defaults import DefaultRow
 from p2pledger.market.features.settlement.rows import NEVER
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.contracts import CorrectValue, PublishValue
 from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, PostCover
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.netting import NettingMarket
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, with_outturns
 from tests.market.features.netting.house import NET, cleared, house, join, losses, publish, read, run, traded
@@ -19,7 +21,7 @@ from tests.market.features.settlement.schedule import scheduled
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.trading import HOUR_MS, MINUTE_MS, TODAY, affirm, at, calendar, dvp, instruct, leg, marked, state
 
-ALICE, BOB, DEALER = map(account, ("alice", "bob", "dealer"))
+ALICE, AUDITOR, BOB, DEALER = map(account, ("alice", "auditor", "bob", "dealer"))
 CUT_OFF_MS = at(TODAY, 16, ms=999)
 
 
@@ -155,3 +157,27 @@ def test_cover_without_a_price_stays_pledged_while_a_claim_is_unpaid(price, pled
     bought(world, BOND, price)
     declare_default(world)
     assert (world.free("alice", CASH), world.holding("bob", SHARE).locked) == (300, pledged)
+
+
+def test_a_price_from_the_block_of_the_declaration_counts_without_its_later_correction():
+    world = members(due_per_block=1)
+    bought(world, SHARE)
+    bought(world, BOND, days=3)
+    prices = [PublishValue(AUDITOR, asset_text(asset), TODAY, "1") for asset in (SHARE, BOND)]
+    world.do([*prices, DeclareDefault(BOB, NET)], "auditor", "sse")
+    world.do(CorrectValue(AUDITOR, asset_text(BOND), TODAY, "1.2", "typo"), "auditor")
+    run(world, 0)
+    assert losses(world, "bob") == {ALICE: (400, 300, 100)}
+
+
+def test_a_trade_that_has_waited_takes_the_declarations_prices_where_it_can_and_else_any_later_ones():
+    """Bob owes 22.00 for ten bonds and ten shares. Tuesday's prices are published on Wednesday."""
+    world = members()
+    publish(world, BOND, "1")
+    world.do(traded([*dvp(price=2_200), leg("alice", "bob", SHARE, 10)], settle_day=TODAY + 3), "sse")
+    declare_default(world)
+    world.wait_until(at(TODAY + 2, 9))
+    publish(world, BOND, "0.5", TODAY + 1)
+    publish(world, SHARE, "1", TODAY + 1)
+    fails.run(world, at(TODAY + 2, 10, 1))
+    assert losses(world, "bob") == {ALICE: (200, 200, 0)}

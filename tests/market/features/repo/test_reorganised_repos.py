@@ -20,7 +20,7 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
 )
 from tests.market.features.repo.quiet_repos import market, row
-from tests.market.features.repo.repos import ALICE, BOTH, PLEDGED_REPO, TERMS, TITLE, repo, started
+from tests.market.features.repo.repos import ALICE, BOB, BOTH, PLEDGED_REPO, TERMS, TITLE, repo, started
 from tests.market.features.settlement.fails import run
 from tests.market.market_world import BOND, SHARE, account
 from tests.market.trading import TODAY, at
@@ -101,8 +101,8 @@ def test_rights_are_passed_on_as_income_without_their_holder_rules():
     started(world, asset=SHARE, units=70)
     leave(world, "bob", 0, SHARE)
     open_trades.pay(world, "rights")
-    run(world, at(TODAY + 1, 9))
+    run(world, at(TODAY + 1, 14, 30))
     rules = SetHolderRules(account("csdc"), NEW_SHARE, required=("kyc",))
     world.do([Issue(NEW_SHARE, BOB, 140), rules], "issuer", "csdc")
-    run(world, at(TODAY + 1, 11))
+    run(world, at(TODAY + 1, 15, 30))
     assert world.free("alice", NEW_SHARE) == 2 * 1_000
