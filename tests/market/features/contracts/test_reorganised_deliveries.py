@@ -185,7 +185,7 @@ def test_the_holder_rules_of_a_share_still_apply_to_a_forward_after_a_split(worl
 @either_side_first
 @pytest.mark.parametrize("due", [on(0, "23:30"), on(1, "00:30")], ids=["late", "due later"])
 def test_lapsed_rights_are_owed_as_their_outturn_if_the_lender_may_hold_it(world, first, due):
-    """Only Alice may hold the new share, but Bob would owe her nothing if his own standing counted."""
+    """Alice may hold the new share, and Bob may not."""
     loan = bullet(currency=SHARES, notionalPrincipal="20", initialExchangeDate=on(0, "12:00"), maturityDate=due)
     identifier = sign(world, loan, first)
     claims = [IssueClaim(CSDC, account(name), "kyc") for name in ("alice", "issuer")]
