@@ -12,7 +12,6 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow
 from p2pledger.market.conditions.limits import count_usage
 from p2pledger.market.conditions.margin_calls import Calls, MarginCall, total_of
-from p2pledger.market.conditions.reorganisations import outturn_since
 from p2pledger.market.conditions.retired import missing
 from p2pledger.market.conditions.valuation import owed_since
 from p2pledger.market.contracts.running import Contract, State
@@ -151,20 +150,16 @@ class ContractRow(PartRow):
             books, block, self.terms, state, self.progress, self.rules_version, self.exercised, self.basis_ms
         )
 
-    def in_present_units(
-        self, books: Books, amounts: Mapping[bytes, int], block: BlockContext | None = None
-    ) -> Counter[bytes]:
-        """Convert amounts from the units of the contract's terms into today's units.
-
-        Lapsed rights are replaced by their value only if ``block`` is given.
+    def in_present_units(self, books: Books, amounts: Mapping[bytes, int], block: BlockContext) -> Counter[bytes]:
+        """Convert amounts from the units of the contract's terms into today's units, and lapsed rights into their
+        value.
         """
         if not self.basis_ms:
             return Counter(amounts)
         found = Counter[bytes]()
         for asset, amount in amounts.items():
             creditor = self.terms.by if amount > 0 else self.terms.other
-            debt = asset, abs(amount), self.basis_ms
-            owed = outturn_since(books, *debt) if block is None else owed_since(books, block, *debt, creditor)
+            owed = owed_since(books, block, asset, abs(amount), self.basis_ms, creditor)
             for each, units in owed.items():
                 found[each] += units if amount > 0 else -units
         return found

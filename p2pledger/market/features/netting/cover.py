@@ -215,12 +215,8 @@ class Prices:
             self._newest[asset] = self._fix(price)
         return self._newest[asset]
 
-    def before(self, asset: bytes, record_ms: int) -> Fraction | None:
-        """Return an asset's newest price in the units from before the reorganisation with this record date, or None."""
-        price = self._before(asset, record_ms)
-        return None if price is None else price.value
-
     def _before(self, asset: bytes, record_ms: int) -> DatedPrice | None:
+        """Return an asset's newest price in the units from before the reorganisation with this record date, or None."""
         changes = changes_since(self._books, asset, record_ms - 1)
         day = min([self._day, *(each.terms.record_day for each in changes[:1])])
 
