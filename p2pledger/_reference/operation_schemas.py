@@ -517,7 +517,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
             ("switch",),
         )),
-        (10, 1, (
+        (10, 2, (
             ("bytes", 32, 32),
             ("bytes", 16, 16),
             ("number", 0, 1),
@@ -533,6 +533,7 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("bytes or nothing", 32),
             ("switch",),
             ("list", 0, 600, False, ("number", 0, 2)),
+            ("bytes or nothing", 32),
         )),
     ),
     51: (  # add_legs

@@ -37,6 +37,8 @@ class SlowPath(Enum):
     # The entry of an instruction
     IMPLIED_COUNTERPARTY = auto()
     """A side names no counterparty."""
+    ANSWERING_SIDE = auto()
+    """A side names the instruction that it answers."""
     USED_OWN_REFERENCE = auto()
     """An earlier side of the sender's firm may have the same own reference and trade date."""
     OLD_TRADE_DATE = auto()

@@ -199,11 +199,27 @@ def test_a_drafted_affirmation_keeps_the_terms_that_were_read(market, p2pledger,
     words = "--instruction", "B-1", "--by", SELLER, "--legs", digest, "--own-reference", "S-1"
     assert p2pledger("instruction", "affirm", *words, "--draft", draft, "-d", market.home).code == 0
     market.others.market.correct_instruction(instruction="B-1", by=BUYER, legs=legs(8)).check()
-    for step in ("sign", draft, SELLER), ("send", draft):
-        done = p2pledger("draft", *step, "-d", market.home)
-        assert done.code == 0, done.talk
-    assert [line.ours.own_reference for line in market.seller.trade_breaks(SELLER)] == ["S-1"]
+    assert "not_matched" in sign_and_send(market, p2pledger, draft)
     assert market.settle() == (0, 0)
+
+
+@pytest.mark.slow
+def test_a_draft_that_is_sent_after_a_direct_affirmation_is_refused(market, p2pledger, tmp_path):
+    digest, draft = market.show(theirs := market.buy("B-1", 7)).digest.hex(), tmp_path / "affirm.draft"
+    words = "--instruction", "B-1", "--by", SELLER, "--legs", digest, "--own-reference", "S-2"
+    assert p2pledger("instruction", "affirm", *words, "--draft", draft, "-d", market.home).code == 0
+    market.seller.market.affirm(instruction=theirs, account=SELLER, legs=digest, own_reference="S-1").check()
+    market.buy("B-2", 7)
+    assert "already_matched" in sign_and_send(market, p2pledger, draft)
+    assert market.settle() == (7, 0)
+
+
+def sign_and_send(market, p2pledger, draft):
+    """Return the refusal of a draft."""
+    p2pledger("draft", "sign", draft, SELLER, "-d", market.home)
+    done = p2pledger("draft", "send", draft, "-d", market.home)
+    assert done.code != 0
+    return done.data + done.talk
 
 
 @pytest.mark.slow

@@ -639,8 +639,9 @@ static const struct field FIELDS_50_3[] = {
     {FIELD_SWITCH, 0, 0, 0},
     {FIELD_LIST, 1, 0, 600},
         {FIELD_NUMBER, 0, 0, 2},
+    {FIELD_BYTES_OR_NOTHING, 0, 0, 32},
 };
-static const struct schema SCHEMAS_50[] = {{FIELDS_50_0, 1, 11, 0}, {FIELDS_50_1, 7, 12, 1}, {FIELDS_50_2, 9, 14, 2}, {FIELDS_50_3, 10, 15, 1}, {nullptr, 0, 0, 0}};
+static const struct schema SCHEMAS_50[] = {{FIELDS_50_0, 1, 11, 0}, {FIELDS_50_1, 7, 12, 1}, {FIELDS_50_2, 9, 14, 2}, {FIELDS_50_3, 10, 16, 2}, {nullptr, 0, 0, 0}};
 
 /* add_legs */
 static const struct field FIELDS_51_0[] = {

@@ -73,7 +73,10 @@ int p2l_instruct_read(struct p2l_reader *reader, uint64_t field_count, struct p2
         return 0;
     if (reader->data + reader->position - bytes == 32)
         operation->venue = bytes;
-    return read_switch(reader, &operation->is_otc) && (field_count <= 14 || read_labels(reader, &operation->labels));
+    if (!read_switch(reader, &operation->is_otc))
+        return 0;
+    /* A side that answers an instruction is left to the Python rules (entry/answering.py). */
+    return field_count <= 14 || (read_labels(reader, &operation->labels) && p2l_read_binary(reader, 0, 0, &bytes));
 }
 
 static void copy_in_upper_case(uint8_t *out, struct p2l_span text)

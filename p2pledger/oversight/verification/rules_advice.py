@@ -22,6 +22,7 @@ RISKS: Final = {
     Gate.HELD_KEYS: "A direct call and an approval request with one idempotency key can both pay if they race.",
     Gate.CONTRACTS_AGREED_ONCE: "A contract that both sides agree at the same moment can be entered twice.",
     Gate.GUARDED_AMENDMENTS: "The later of two concurrent amendments, or a late draft of one, undoes the other.",
+    Gate.SIDES_NAME_THEIR_TRADE: "Two concurrent affirmations with different own references book a trade twice.",
     Gate.COUPONS_OUTDATE_PRICES: "A bid from before a coupon's record date can pay the full price and lose the coupon.",
     Gate.FIXINGS_WAIT_FOR_THEIR_DAY: "A contract with a greatest age can be fixed at the price of an earlier day.",
     Gate.PROGRAMS_READ_CORRECTIONS: "A program that calls `price` can pay on a value that has been corrected.",

@@ -257,6 +257,7 @@ class Gate(Enum):
 
     DEFINED_PRICE = 10, "A trade's price passes between its traders or is marked; every other money leg is a charge."
     EXACT_LINKS = 10, "A link without a reference needs the side's own accounts, and a reference belongs to its venue."
+    SIDES_NAME_THEIR_TRADE = 10, "A side can name the instruction that it affirms, and is refused unless it joins it."
     SIDES_CAN_BE_WITHDRAWN = 10, "A firm can cancel any unmatched side, and the hold that it has passed on ends too."
     BOUNDS_DECIDE_NOTHING = 10, "No lock, exposure, close-out or retry is decided by a search's bound or by a delay."
     CLOSURES_EXTEND_FAILS = (

@@ -154,6 +154,10 @@ class Instruct(Operation):
     """A label for each leg. If omitted, the price is the money between the buyer and the seller, and other payments
     are charges. Instead of this list, write price or charge after the amount of each money leg.
     """
+    answers: Annotated[Reference, OPTIONAL, since(10)] = b""
+    """The instruction that this side affirms. The side is refused unless it matches that one, or is linked to it.
+    Affirming with an own reference fills it in.
+    """
 
     @property
     def id(self) -> bytes:

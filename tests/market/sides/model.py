@@ -177,10 +177,10 @@ class State(NamedTuple):
 # Steps that name a side
 
 
-def enter(state, side_id, terms, tolerance=0, sender=None):
+def enter(state, side_id, terms, tolerance=0, sender=None, answers=None):
     if state.side(side_id):
         raise RefusedError("identifier_used")
-    return _place(state, Side(side_id, sender or side_id.firm, terms, tolerance))
+    return _place(state, Side(side_id, sender or side_id.firm, terms, tolerance), answers)
 
 
 def correct(state, side_id, terms):
@@ -202,7 +202,8 @@ def affirm(state, side_id, other_id, account=None, tolerance=0, place=""):
         raise RefusedError("not the counterparty")
     own = state.side(side_id)
     if own is None:
-        return enter(state, side_id, terms.with_account(account or firm), tolerance, account)
+        outcomes = enter(state, side_id, terms.with_account(account or firm), tolerance, account, other_id)
+        return outcomes if place == VENUE else _joined(outcomes, side_id, lambda each: each.side(other_id).trade)
     if _references_differ(own.terms, terms):
         raise RefusedError("the common references differ")
     terms = terms._replace(common_reference=terms.common_reference or own.terms.common_reference)
@@ -215,10 +216,18 @@ def affirm_trade(state, side_id, number, account, tolerance=0):
     if not trade.is_live or side_id.firm in state.booked_firms(number):
         raise RefusedError("the trade needs no booking")
     if own is None:
-        return enter(state, side_id, trade.terms, tolerance, account)
+        return _joined(enter(state, side_id, trade.terms, tolerance, account), side_id, lambda _: number)
     if _references_differ(own.terms, trade.terms):
         raise RefusedError("the common references differ")
     return correct(state, side_id, trade.terms)
+
+
+def _joined(outcomes, side_id, answered_trade):
+    """Keep the outcomes in which a new side is booked on the trade that it answers."""
+    booked = (each for each in outcomes if each.side(side_id).status in BOOKED)
+    if not (joined := {each for each in booked if each.side(side_id).trade == answered_trade(each)}):
+        raise RefusedError("the side does not join the instruction that it answers")
+    return joined
 
 
 def hold(state, side_id, is_held=True):
@@ -406,12 +415,12 @@ def tasks(state, unfunded=()):
 # Placing a side
 
 
-def _place(state, side):
+def _place(state, side, answers=None):
     side = side._replace(status=Status.WAITING, trade=None, was_rejected=False)
     state = state.with_side(side)
     if outcomes := _join_trade(state, side) or _put_in_doubt(state, side):
         return outcomes
-    return _match(state, side)
+    return _match(state, side, answers)
 
 
 def _join_trade(state, side):
@@ -439,13 +448,14 @@ def _equal_trades(state, side):
     return [at for at in _unbooked_trades(state, side) if _is_near(side, state.trades[at].terms)]
 
 
-def _match(state, side):
+def _match(state, side, answers=None):
     """Pair a side with its best counterpart. One that may repeat a venue's trade goes into doubt instead."""
     waiting = [other for other in state.sides if other.status is Status.WAITING and _agree(side, other)]
+    waiting = [other for other in waiting if answers in (None, other.id)]
     best, outcomes = min((_rank(side, other) for other in waiting), default=None), set()
     for other in (each for each in waiting if _rank(side, each) == best):
         doubts = _put_in_doubt(state, other)
-        outcomes |= {after for each in doubts for after in _match(each, side)} or {_pair(state, side, other)}
+        outcomes |= {after for each in doubts for after in _match(each, side, answers)} or {_pair(state, side, other)}
     return outcomes or {state}
 
 

@@ -923,6 +923,7 @@ class Operations[T]:
         venue: str | bytes | None = None,
         otc: bool | str | None = None,
         labels: str | Sequence[str | int] | None = None,
+        answers: str | bytes | int | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> T:
         """Enters a settlement instruction, with all or the first of its legs."""

@@ -112,6 +112,8 @@ async def fetch_affirmation(
     operation = decode_operation(answer.statement.operation)
     if not isinstance(operation, Instruct | CorrectInstruction):
         raise PeerFault("the node returned an operation that is no side", code="malformed")
+    if isinstance(operation, Instruct) and operation.answers not in (b"", theirs.id):
+        raise PeerFault("the node returned a side that answers another instruction", code="malformed")
     if ours is None and isinstance(operation, CorrectInstruction):
         ours = (await client.instruction_terms(operation.instruction)).statement
     if not _has_terms(operation, theirs, ours, is_trade=answer.statement.is_link):

@@ -151,11 +151,15 @@ def test_equal_trades_await_approval_until_each_has_one_side(world):
     assert affirming(world, first, "A-1").own_reference == "A-1", "a repeat is left to the request's own checks"
 
 
-def prepared(world, target, own_reference, account=A):
-    """Return the operations of a request that affirms in the present state, and its side."""
+def prepared(world, target, own_reference, account=A, *, may_wait=False):
+    """Return the operations of a request that affirms in the present state, and its side.
+
+    A side that ``may_wait`` does not name its target, as under rules version 9.
+    """
     salt = seen(world, AffirmationSalt, "affirmation_salt", target.id, account, reader="a").salt
     answer = seen(world, Affirmation, "affirmation", target.id, account, own_reference, "", b"", reader="a")
     own, expires_ms = decode_operation(answer.operation), world.now_ms + 60_000
+    own = replace(own, answers=b"") if may_wait else own
     return requesting(A, [[own]], expires_ms, own_reference_salt(own_reference), [bytes.fromhex(salt)]), own
 
 
@@ -184,7 +188,7 @@ def test_of_two_affirmations_that_are_prepared_at_once_the_second_is_refused(wor
 @pytest.mark.parametrize("ending", ["rejected", "expired", "cancelled"])
 def test_an_affirmation_that_came_to_nothing_blocks_no_later_one(world, ending):
     send(world, target := side("b", "a", WRONG))
-    request, own = prepared(world, target, "A-1")
+    request, own = prepared(world, target, "A-1", may_wait=ending == "cancelled")
     world.do(request, "a")
     send(world, corrected(target, SALE))
     assert trades(world)[target.id].approvals == (request[0].id,), "the step was prepared for other terms"

@@ -6,6 +6,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions import permissions
@@ -14,6 +15,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import has_role, holder_of, same_party
 from p2pledger.market.conditions.repeats import note_private_id, repeated_ids
 from p2pledger.market.conditions.retired import require_in_window, require_not_retired
+from p2pledger.market.features.settlement.entry.answering import require_joined, require_unanswered
 from p2pledger.market.features.settlement.entry.dates import (
     first_settlement_day,
     may_be_late,
@@ -24,6 +26,7 @@ from p2pledger.market.features.settlement.entry.legs import Place, place_accepte
 from p2pledger.market.features.settlement.indexes import NewSide, side_subject
 from p2pledger.market.features.settlement.lifecycle.expiry import with_expiry
 from p2pledger.market.features.settlement.lifecycle.participants import with_participant
+from p2pledger.market.features.settlement.matching.placing import place_instruction
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     MatchingUpgrade,
@@ -53,7 +56,8 @@ class InstructRule:
     needs       an unused salt; a counterparty other than ``by``; a settlement date that has not passed or, from rules
                 version 5 on and between two parties, one of the last 20 business days; legs between existing accounts;
                 a trade date after the record date of each security's last reorganisation, except for a late side;
-                labels, if a charge might be the price; in a closed network, no fee of others beside a counterparty
+                labels, if a charge might be the price; in a closed network, no fee of others beside a counterparty;
+                with ``answers``, a side that matches that instruction at once, or is linked to it
     changes     a new instruction with its legs, participants and scheduled task. Once complete, it is accepted and
                 matched with any equal waiting instruction of the counterparty. It is rejected if an account in its legs
                 has defaulted in its market. A side or a venue's report may instead be linked to an existing trade,
@@ -61,7 +65,8 @@ class InstructRule:
     refuses     not_permitted, expelled, identifier_used, before_window, unknown_account, self_trade, unknown_calendar,
                 bad_value_date, late, bad_legs, price_unclear, for each leg: zero_amount, self_trade, unknown_account,
                 unknown_asset, venue_off, over_limit; for a side: retired, bad_netting, cycle_closed; for a fill:
-                terms_differ
+                terms_differ; with ``answers``: unknown_instruction, instruction_closed, already_matched, not_matched,
+                ambiguous_affirmation
     """
 
     def __init__(self, place: Place = place_accepted) -> None:
@@ -72,6 +77,8 @@ class InstructRule:
 
     def execute(self, books: Books, operation: Instruct, block: BlockContext) -> None:
         identifier = TradeId(operation.id)
+        if operation.answers:
+            block.effort.note(SlowPath.ANSWERING_SIDE)
         permissions.require(books, block, operation.by, operation.code)
         require_unexpelled(books, accounts_in(operation.legs))
         _require_unused_identifier(books, block, identifier, operation)
@@ -83,11 +90,22 @@ class InstructRule:
         note_private_id(books, block, operation)
         _mark_start_of_matching(books, block)
         row = begin_instruction(books, block, identifier, row)
-        take_legs(books, block, identifier, row, side.legs, self._place, labels=side.labels)
+        if side.answers:
+            _take_answer(books, block, row, side)
+        else:
+            take_legs(books, block, identifier, row, side.legs, self._place, labels=side.labels)
 
         # A late side is allowed if it belongs to a trade, and only matching shows that.
         require_before_cut_off(books, block, identifier, side)
         require_timely(books, block, identifier, side)
+
+
+def _take_answer(books: Books, block: BlockContext, row: InstructionRow, side: Instruct) -> None:
+    """Take the legs of a side that answers an instruction, and join it with that one."""
+    target = require_unanswered(books, side)
+    place = partial(place_instruction, answers=side.answers)
+    take_legs(books, block, TradeId(side.id), row, side.legs, place, labels=side.labels)
+    require_joined(books, side, target)
 
 
 def _require_unused_identifier(books: Books, block: BlockContext, identifier: TradeId, operation: Instruct) -> None:

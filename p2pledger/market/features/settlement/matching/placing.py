@@ -62,6 +62,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 
 MAX_BARRED: Final = 4
@@ -81,11 +82,13 @@ def place_instruction(
     last: bytes = b"",
     *,
     is_new: bool = True,
+    answers: bytes = b"",
 ) -> None:
     """Link, pair or list an instruction that is in no index yet, and write its row.
 
     ``last`` is its sender if that has just entered or changed the terms, and so pays for a late match. ``is_new`` is
-    false for an instruction that was on the ledger before, and so cannot be refused for its link any more.
+    false for an instruction that was on the ledger before, and so cannot be refused for its link any more. ``answers``
+    names the only instruction with which it may be paired, or the only trade of its venue to which it may be linked.
     """
     assert row.is_bilateral, "a venue's report and an instruction without a counterparty are placed elsewhere"
     assert row.is_unmatched, "only an accepted instruction is placed, and only until it has matched"
@@ -98,12 +101,13 @@ def place_instruction(
 
     key = subject_of(books, identifier, row) if row.is_side else None
     if key is None:
-        _pair_or_wait(books, block, side, last)
+        _pair_or_wait(books, block, side, last, answers)
         return
     if is_being_rekeyed(books, key):
         wait_for_registration(books, block, side)
         return
-    decision = decide_side(books, block, side, key)
+    answers_venue = bool(answers) and require_instruction(books, answers).origin is Origin.VENUE
+    decision = decide_side(books, block, side, key, answers if answers_venue else b"")
     if decision.answer is not Answer.NEW:
         _attach_to_trade(books, block, key, side, decision, is_new=is_new)
     elif row.venue:
@@ -111,7 +115,7 @@ def place_instruction(
         if decision.is_cut_short:
             retry_later(books, block, side)
     else:
-        counterpart = _pair_or_wait(books, block, side, last)
+        counterpart = _pair_or_wait(books, block, side, last, answers)
         if key.reference:
             _list_for_later_report(books, key, side, counterpart)
 
@@ -195,11 +199,15 @@ def _put_in_doubt(books: Books, key: TradeKey, side: TradeRecord, trade: TradeId
     list_side_by_terms(books, key, side.id, side.row)
 
 
-def _pair_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: bytes) -> TradeId | None:
+def _pair_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: bytes, answers: bytes) -> TradeId | None:
     """Pair an instruction and return its counterpart, or let it wait for one."""
     row = side.row
     statement = statement_of(books, side.id, row, with_accounts=True)
-    if other := _take_counterpart(books, block, side, statement):
+    if answers:
+        other = _take_answered(books, block, statement, TradeId(answers))
+    else:
+        other = _take_counterpart(books, block, side, statement)
+    if other:
         note_side(books, block, other.row)
         if (obstacle := _try_to_pair(books, block, side, other, last)) is None:
             return other.id
@@ -242,6 +250,16 @@ def _take_counterpart(books: Books, block: BlockContext, side: TradeRecord, stat
         block.effort.note(SlowPath.COUNTERPART_SKIPPED)
     match_index.continue_search(books, block, side.id, statement)
     return None
+
+
+def _take_answered(books: Books, block: BlockContext, statement: Statement, answered: TradeId) -> TradeRecord | None:
+    """Take the instruction that a side answers out of the index, if it waits there and matches."""
+    other = record_of(books, answered, require_instruction(books, answered))
+    if not other.row.is_bilateral or not match_index.take_named(
+        books, statement, answered, statement_of(books, answered, other.row)
+    ):
+        return None
+    return None if _set_aside_if_barred(books, block, other) else other
 
 
 def _set_aside_if_barred(books: Books, block: BlockContext, waiting: TradeRecord) -> bool:

@@ -173,6 +173,15 @@ def take_counterpart(
     return None
 
 
+def take_named(books: Books, mine: Statement, identifier: bytes, theirs: Statement) -> bool:
+    """Remove one instruction from the index if it waits there and matches. Return whether it did."""
+    waiting = books.row(Statement, keys_of(identifier, theirs)[0])
+    if waiting is None or mine.parties_digest(reverse=True) != waiting.parties_digest() or not mine.matches(waiting):
+        return False
+    remove(books, identifier, waiting)
+    return True
+
+
 def _sent_by(books: Books, sender: bytes, statement: Statement) -> bytes | None:
     """Return an account's instruction among the first that wait with exactly these terms."""
     for key, other in islice(books.rows(Statement, keys_of(b"", statement)[0]), MAX_SIMILAR):

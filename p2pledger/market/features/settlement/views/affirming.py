@@ -1,7 +1,8 @@
 """Affirming is entering one's own side with the counterparty's terms (docs/reference/protocol/sides.md).
 
-This view decides the operation for commands, the library and the desk. The operation does not name the affirmed
-instruction, its *target*. If that changes or ends before the operation is executed, the side just waits.
+This view decides the operation for commands, the library and the desk. A new side names the affirmed instruction, its
+*target*, and is refused if that is answered, changed or ended meanwhile (``entry/answering.py``). A correction, or a
+side before rules version 10, then just waits.
 """
 
 from __future__ import annotations
@@ -122,6 +123,8 @@ def affirmation(read: Reading, fields: Fields) -> Affirmation:
     else:
         labels = needed_labels(read.books, legs)
         operation = _new_side(read.books, account, own_reference, target.row, terms)
+        if read.block.has(Gate.SIDES_NAME_THEIR_TRADE):
+            operation = replace(operation, answers=target.id)
     operation = replace(operation, labels=labels)
     if is_link and read.block.has(Gate.PLACE_OF_TRADE):
         operation = replace(operation, venue=target.row.place_of_trade)

@@ -1,13 +1,13 @@
 """The steps of a firm's approval requests that are still pending, by the instructions that they concern.
 
-Most operations name their instruction. A side does not name the one that it will match or be linked to, so it
+Most operations name their instruction. A side need not name the one that it will match or be linked to, so it
 *answers* every instruction with its dates and legs. Equal instructions cannot be told apart: they are all answered
 once there is a side for each.
 
 Two clerks can each affirm an instruction before either sees the other's request. So the step of an affirmation has a
-unique salt that derives from the instruction, and the ledger refuses the second. Rejecting the step, or its expiry,
-frees the salt. An executed step keeps it, although its side may be cancelled or may have matched an equal instruction.
-The next affirmation then takes the salt of the next *round*.
+unique salt that derives from the instruction, and the ledger refuses the second before anybody approves it, also under
+rules version 9. Rejecting the step, or its expiry, frees the salt. An executed step keeps it, although its side may be
+cancelled or may have matched an equal instruction. The next affirmation then takes the salt of the next *round*.
 """
 
 from __future__ import annotations

@@ -131,6 +131,7 @@ export class Description {
       const hasFormerVotes = hasAllVotes && Boolean(former?.[0]?.votes);
       if (hasAllVotes && !hasFormerVotes) omitted.push("votes");
       if (!fields.labels?.length) omitted.push("labels");
+      if (!fields.answers) omitted.push("answers");
       const call = name === "call_application" ? argumentsText(fields.arguments, (id) => this.accounts.get(id)?.account_name ?? id) : null;
       if (call !== null) omitted.push("method", "arguments");
       const isCorrection = name === "correct_instruction";
