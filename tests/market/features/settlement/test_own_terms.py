@@ -94,7 +94,7 @@ def test_no_correction_is_proposed_that_changes_the_legs_of_a_side_with_a_paying
         side(*firms, f"a>b 7 shares, b>{PAYING_AGENT} {price} price") for firms, price in (("ab", 707), ("ba", 700))
     )
     send(world, own, other)
-    with pytest.raises(NoView, match="your side OWN-a has a paying agent"):
+    with pytest.raises(NoView, match="your side OWN-a cannot be corrected, because it has a paying agent"):
         affirming(world, other, chosen=own.id)
 
 

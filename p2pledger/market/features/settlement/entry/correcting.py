@@ -46,7 +46,14 @@ from p2pledger.market.features.settlement.trade.trade_keys import unlist
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import MAX_CORRECTED_LEGS, CorrectInstruction, Instruct, Leg, Origin
+from p2pledger.primitives.market.instructions import (
+    MAX_CORRECTED_LEGS,
+    CorrectInstruction,
+    Instruct,
+    Leg,
+    LegLabel,
+    Origin,
+)
 from p2pledger.primitives.reasons import Reason
 
 _NAMING: Final = attrgetter("reference", "venue", "otc")
@@ -154,19 +161,26 @@ def _with_kept_labels(books: Books, old: TradeRecord, restated: Instruct) -> tup
     has_same_legs = restated.legs == tuple([Leg(leg.giver, leg.taker, leg.asset, leg.amount) for leg in legs])
     if has_same_legs and restated.labels in ((), labels_of(books, legs)):
         return replace(restated, labels=needed_labels(books, legs)), True
-    if has_agents_price(books, legs):
-        raise Refused(Reason.BAD_LEGS, "it has a paying agent: to change its legs, cancel it")
-    if not restated.labels and has_charge_between_traders(books, legs):  # Unmarked, that charge would become price.
-        raise Refused(Reason.BAD_LEGS, "it has a charge between the traders: mark it as price, or cancel")
-    if _marks_charge_between_traders(books, restated):
-        raise Refused(Reason.BAD_LEGS, "a correction adds no charge between the traders: cancel it")
+    require_changeable_legs(books, legs, restated.legs, restated.labels)
     return restated, False
 
 
-def _marks_charge_between_traders(books: Books, restated: Instruct) -> bool:
-    legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in restated.legs]
-    is_valid = len(restated.labels) == len(legs) and all(books.asset(leg.asset) for leg in legs)
-    return is_valid and has_charge_between_traders(books, with_labels(legs, restated.labels))
+def require_changeable_legs(
+    books: Books, present: Sequence[LegRow], legs: Sequence[Leg], labels: Sequence[LegLabel]
+) -> None:
+    """Refuse with ``bad_legs`` unless a correction may replace the labelled legs ``present`` by these."""
+    if has_agents_price(books, present):
+        raise Refused(Reason.BAD_LEGS, "it has a paying agent: to change its legs, cancel it")
+    if not labels and has_charge_between_traders(books, present):  # Unmarked, that charge would become price.
+        raise Refused(Reason.BAD_LEGS, "it has a charge between the traders: mark it as price, or cancel")
+    if _marks_charge_between_traders(books, legs, labels):
+        raise Refused(Reason.BAD_LEGS, "a correction adds no charge between the traders: cancel it")
+
+
+def _marks_charge_between_traders(books: Books, stated: Sequence[Leg], labels: Sequence[LegLabel]) -> bool:
+    legs = [LegRow(leg.giver, leg.taker, leg.asset, leg.amount) for leg in stated]
+    is_valid = len(labels) == len(legs) and all(books.asset(leg.asset) for leg in legs)
+    return is_valid and has_charge_between_traders(books, with_labels(legs, labels))
 
 
 def _remove(books: Books, block: BlockContext, old: TradeRecord) -> None:

@@ -15,13 +15,13 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.features.settlement.entry.correcting import require_changeable_legs
 from p2pledger.market.features.settlement.indexes import REFERENCES
 from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, principal_legs
 from p2pledger.market.features.settlement.legs.fees import visible_legs
 from p2pledger.market.features.settlement.legs.labels import (
     comparison_legs,
     foreign_legs,
-    has_agents_price,
     has_charge_between_traders,
     labels_of,
     needed_labels,
@@ -235,16 +235,15 @@ def _labels_of_correction(read: Reading, side: _Instruction, legs: Sequence[LegR
     books, present = read.books, _labelled_legs(read.books, side)
     if not read.block.has(Gate.DEFINED_PRICE) or list(legs) == present:
         return needed_labels(books, legs)
-    name = side.row.own_reference or side.id.hex()[:16]
-    remedy = "cancel it, and enter it again under a new own reference"
-    if has_agents_price(books, present):
-        raise NoView("not_affirmable", f"your side {name} has a paying agent: to change its legs, {remedy}")
-    if has_charge_between_traders(books, legs):
-        raise NoView(
-            "not_affirmable", f"no correction of your side {name} can state a charge between the traders: {remedy}"
-        )
     # Money between the traders that was a charge becomes price only if it is marked so.
-    return labels_of(books, legs) if has_charge_between_traders(books, present) else needed_labels(books, legs)
+    labels = labels_of(books, legs) if has_charge_between_traders(books, present) else needed_labels(books, legs)
+    try:
+        require_changeable_legs(books, present, _as_stated(legs), labels)
+    except Refused as refusal:
+        name = side.row.own_reference or side.id.hex()[:16]
+        why = f"{refusal.rule}, and enter it again under a new own reference"
+        raise NoView("not_affirmable", f"your side {name} cannot be corrected, because {why}") from None
+    return labels
 
 
 def _require_unanswered(
