@@ -30,8 +30,10 @@ from p2pledger.primitives.responses.views import (
     Tasks,
 )
 from tests.market.authority import by_authority, release
+from tests.market.days.market import ACCOUNTS
 from tests.market.features.instruments.mirrors import mirrored
 from tests.market.features.parties.customers import BROKER, open_sub, with_customer
+from tests.market.features.settlement import priced
 from tests.market.features.settlement.fails import run
 from tests.market.features.settlement.sides import side
 from tests.market.market_world import (
@@ -196,6 +198,22 @@ def test_a_broker_and_its_customer_are_one_side(cause: str, seller: str, buyer: 
     found = reasons(world, sold.id)
     assert {each.account: each.code for each in found.sides} == {BROKER: seller, hers: seller, BOB: buyer}
     assert (found.told.line.code, reasons(world, bought.id).told.line.code) == (seller, buyer)
+
+
+@pytest.mark.parametrize(
+    ("legs", "expected"),
+    [
+        ("a/1>b 7 shares, b>a/1 700, a>tax 3", {"a/1": "PREA", "a": "PREA", "b": "PRCY"}),
+        ("a/1>a/2 7 shares, a/2>a/1 700", {"a/1": "PREA", "a/2": "PRCY"}),
+    ],
+)
+def test_a_firm_is_one_side_of_a_venues_trade_unless_it_crosses(legs: str, expected: dict[str, str]) -> None:
+    world, trade = priced.founded(), priced.report(legs)
+    world.witnessed = False
+    priced.send(world, trade)
+    world.do(SetHold(trade.id, ACCOUNTS["a/1"], True), "a")
+    found = {each.account: each.code for each in reasons(world, trade.id).sides}
+    assert {name: found[ACCOUNTS[name]] for name in expected} == expected
 
 
 def test_two_customers_of_one_broker_are_two_sides() -> None:

@@ -45,6 +45,7 @@ from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.search.terms import MATCHING_FIELDS, sorted_numbers
 from p2pledger.market.features.settlement.trade.obstacles import obstacle_of
 from p2pledger.market.features.settlement.trade.parts import Pieces, trade_of
+from p2pledger.market.features.settlement.trade.trade_keys import subject_of
 from p2pledger.market.features.settlement.upgrades.unordered_index import nearest
 from p2pledger.market.features.settlement.views.break_pairing import Counterparts
 from p2pledger.market.features.settlement.views.shortfalls import short_of_legs
@@ -53,6 +54,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.shortfalls import lacks_text
 from p2pledger.market.rule import require_asset
 from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.matching import WITHDRAWN
 from p2pledger.primitives.responses.views import ShortLine, SideLine
@@ -180,8 +182,10 @@ class Standing:
 
     @cached_property
     def _firms(self) -> Set[bytes]:
-        """The two firms that the instruction names; none if it has no counterparty, or stays within one firm."""
-        firms = {holder_of(self._read.books, each) for each in (self._row.by, self._row.counterparty) if each}
+        """The two firms that the instruction names, or of a venue's trade; none if it stays within one firm."""
+        books, row = self._read.books, self._row
+        key = subject_of(books, self._identifier, row) if row.origin is Origin.VENUE else None
+        firms = {holder_of(books, each) for each in (key.firms if key else (row.by, row.counterparty)) if each}
         return firms if len(firms) == 2 else frozenset()
 
     @property
