@@ -155,12 +155,28 @@ def test_a_download_has_all_pages_with_exact_values(page: Page, explorer: Web, t
     assert (len(blocks), blocks[0]["Block"], blocks[0]["Time"]) == (newest["height"] + 1, newest["id"], newest["time"])
 
 
-def test_a_partys_positions_can_be_downloaded(page: Page, tmp_path: Path) -> None:
+def test_a_partys_lists_can_be_downloaded(page: Page, explorer: Web, tmp_path: Path) -> None:
+    def download(caption: str) -> list[dict[str, str]]:
+        page.until(MARK_DOWNLOAD, caption)
+        return rows_of(page.download(f".download[name='{caption}']", tmp_path / caption[:5]))
+
     page.open("?member=broker-1")
-    page.until(MARK_DOWNLOAD, "Positions")
-    saved = rows_of(page.download(".download[name=Positions]", tmp_path / "saved"))
-    [cash] = (row for row in saved if (row["Asset"], row["Account"]) == (CASH, "broker-1"))
+    [cash] = (row for row in download("Positions") if (row["Asset"], row["Account"]) == (CASH, "broker-1"))
     assert f"{Decimal(cash['Total']):,}" in page.text()
+
+    income = [(x["pay_at"], x["amount"], x["money"]) for x in explorer.get("parties/broker-1/income")["lines"]]
+    saved = download("Expected income")
+    assert [(row["Payment date"], row["Amount"], row["Amount (unit)"]) for row in saved] == income != []
+
+    [ladder], saved = explorer.get("parties/broker-1/ladder")["lines"], download(f"Cash ladder, next 90 days, {CASH}")
+    assert saved[0]["Balance"] == ladder["opening"]
+    assert [(row["Date"], row["Balance"]) for row in saved[1:]] == [(x["day"], x["balance"]) for x in ladder["days"]]
+
+    brokers = (f"broker-{number}" for number in range(1, 9))
+    broker, tasks = next((x, lines) for x in brokers if (lines := explorer.get(f"parties/{x}/tasks")["lines"]))
+    page.go(f"?member={broker}")
+    deadlines = [row["Deadline"].split(" ")[0] for row in download("Tasks")]
+    assert deadlines == [task["deadline_at"] or "" for task in tasks]
 
 
 def test_a_download_keeps_the_spaces_of_a_reference(page: Page) -> None:

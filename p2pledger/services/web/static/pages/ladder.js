@@ -21,7 +21,7 @@ function ladder(line) {
     h("h3", {}, asset(line.asset)),
     line.days.length > 0 && columns(t("ladder.plot"), rows.map((row) => ({ value: Number(row.balance), name: row.day, label: `${row.day}: ${number(row.balance)}` }))),
     table({
-      caption: t("ladder"),
+      caption: `${t("ladder")}, ${line.asset}`, // It names the download, whose rows do not.
       saves: true,
       rows,
       columns: [
