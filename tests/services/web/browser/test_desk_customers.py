@@ -151,6 +151,7 @@ def test_the_task_of_a_posted_draft_leads_to_its_signature(closed, office):
         ann.picture("desk-posted-draft")
         ann.click("[name=sign_draft]")
         assert ann.sign().startswith("Sent for approval: 1.")
+        ann.sees("Awaits approval")
         ben.queue("approvals", 1)
         ben.review("approve")
         assert ben.sign() == "Executed: 1"
@@ -294,7 +295,7 @@ def test_sides_that_brokers_send_for_customers_name_the_firms_and_the_right_hold
         assert f"Trade between: {US}, {THEM}" in ann.review("hold")
         ann.picture("desk-hold-for-customer")
         ann.sign()
-        ben.queue("approvals", 1)
+        assert f"Trade between: {US}, {THEM}" in ben.queue("approvals", 1)
         assert f"Trade between: {US}, {THEM}" in ben.review("approve")
         assert ben.sign() == "Executed: 1"
         assert f"PREA put on hold by {US}" in ben.queue("held", 1)

@@ -9,8 +9,9 @@ import { acting, block, following, heading, keyChooser, mark, record } from "../
 import { mayAnswer } from "../signing/answer.js";
 import { Description } from "../signing/description.js";
 import { lookUp } from "../signing/lookup.js";
-import { contentId, encodeOperation } from "../signing/operations.js";
+import { contentId, decodeOperation, encodeOperation } from "../signing/operations.js";
 import { review } from "../signing/review.js";
+import { pendingSteps } from "../signing/sender.js";
 import { said, t, time } from "../words.js";
 import { unknownDraft, whyNotYours } from "./drafts.js";
 
@@ -26,12 +27,25 @@ async function read(id) {
   const draft = await get("views/posted_draft", { draft: id });
   if (draft.status === "open" && contentId("pd1", "post_draft", draft) !== id.toLowerCase()) throw new Problem({ code: "unverified", detail: id });
   const [words, accounts] = await Promise.all([Description.of([draft]), lookUp("accounts", [draft.by, ...draft.signed, ...draft.missing])]);
-  return { draft, describe: () => words.step(draft), accounts: Object.fromEntries(accounts) };
+  const requested = [];
+  for (const each of draft.status === "open" ? draft.missing : []) {
+    if (isOwn(accounts.get(each)) && await awaitsApproval(draft, each)) requested.push(each);
+  }
+  return { draft, requested, describe: () => words.step(draft), accounts: Object.fromEntries(accounts) };
 }
 
-function view({ draft, describe, accounts }) {
+const isOwn = ({ policy }) => mayAnswer() && Boolean(policy?.keys.some(([key]) => key === signer().key));
+
+/** Returns whether an account's signature is a pending step. A closed network tells only the account's own firm. */
+async function awaitsApproval(draft, by) {
+  const firsts = (await pendingSteps(by)).map((step) => decodeOperation(step.operations[0]));
+  return firsts.some(({ name, fields }) => ["sign_draft", "execute_draft"].includes(name) && fields.draft === draft.id);
+}
+
+function view({ draft, requested, describe, accounts }) {
   const isOpen = draft.status === "open";
-  const signature = (id) => [account(accounts[id]), draft.signed.includes(id) ? mark("good", t("draft.signed")) : mark(isOpen ? "wait" : "plain", isOpen ? t("not_yet") : t("no"))];
+  const missing = (id) => (isOpen ? mark("wait", requested.includes(id) ? t("work.requested") : t("not_yet")) : mark("plain", t("no")));
+  const signature = (id) => [account(accounts[id]), draft.signed.includes(id) ? mark("good", t("draft.signed")) : missing(id)];
   return [
     heading(t("draft.posted"), short(draft.id), mark(MARKS[draft.status], said("posted", draft.status))),
     h("div", { class: "sections" },
@@ -64,8 +78,8 @@ const declining = (draft, by) => ({ operations: [encodeOperation("decline_draft"
 
 function actions(draft, accounts) {
   const result = h("div", {});
-  const isOwn = (id) => mayAnswer() && Boolean(accounts[id].policy?.keys.some(([key]) => key === signer().key));
-  const [signers, decliner] = [draft.missing.filter(isOwn), [...draft.missing, ...draft.signed, draft.by].find(isOwn)];
+  const own = (ids) => ids.filter((id) => isOwn(accounts[id]));
+  const [signers, [decliner]] = [own(draft.missing), own([...draft.missing, ...draft.signed, draft.by])];
   const button = (action, by, build, kind) => h("button", { type: "button", name: action, class: kind, onclick: acting(result, async () => {
     const step = await build(draft, by);
     if (step && await review(action, [{ by, steps: [{ ...step, number: 1 }] }])) reload();

@@ -120,7 +120,15 @@ export class Description {
     return [...kinds].map(([kind, all]) => [kind, oncePerInstruction(all)]).map(([kind, operations]) => h("div", { class: "totals" },
       h("div", {}, h("strong", {}, `${number(operations.length)} × ${kind}`), " ", operations.length <= 3 && text(operations.map(referenceOf).filter(Boolean).join(", "))),
       this.#legs([...Map.groupBy(operations.flatMap(legsOf), (leg) => leg.asset + leg.giver + leg.taker).values()]
-        .map((legs) => ({ ...legs[0], amount: legs.reduce((sum, leg) => sum + leg.amount, 0n) })))));
+        .map((legs) => ({ ...legs[0], amount: legs.reduce((sum, leg) => sum + leg.amount, 0n) }))),
+      this.#firmsOf(operations)));
+  }
+
+  /** Names each pair of firms once, for the trades whose legs do not name them. */
+  #firmsOf(operations) {
+    const trades = operations.map((each) => (each.name === "instruct" ? each.fields : each.terms)).filter((terms) => terms && this.#firms(terms));
+    const pairs = Map.groupBy(trades, (terms) => [terms.by, terms.counterparty].toSorted().join());
+    return pairs.size > 0 && h("span", { class: "why" }, [...pairs.values()].map(([terms]) => this.#firms(terms)));
   }
 
   step(step) {

@@ -50,6 +50,13 @@ export async function readRequest(id) {
   return { ...request, steps: isOpen ? rows.filter((step) => step.status === "pending") : [] };
 }
 
+/** Returns the pending steps of an account's approval requests, as the node reports them. */
+export async function pendingSteps(account) {
+  const requests = (await allPages("approvals", { who: account })).rows.filter((line) => line.by === account);
+  const steps = await Promise.all(requests.map(async ({ id }) => (await allPages("views/approval", { approval: id })).rows));
+  return steps.flat().filter((step) => step.status === "pending");
+}
+
 /** Signs for one account with the reader's key. `network` fixes the fee, so that she pays no more than she was shown. */
 export class Sender {
   constructor({ account, policy }, network, onProgress) {
@@ -85,11 +92,7 @@ export class Sender {
 
   /** Returns whether a pending step of the account has one of these salts. */
   async #isPending(salts) {
-    for (const { id } of salts.length ? (await allPages("approvals", { who: this.by })).rows : []) {
-      const { rows } = await allPages("views/approval", { approval: id });
-      if (rows.some((step) => step.status === "pending" && salts.includes(step.salt))) return true;
-    }
-    return false;
+    return salts.length > 0 && (await pendingSteps(this.by)).some((step) => salts.includes(step.salt));
   }
 
   async #require(operations, { acceptedRisk = "", uniqueSalts = [] } = {}) {
