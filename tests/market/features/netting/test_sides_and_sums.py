@@ -46,6 +46,7 @@ from tests.market.features.netting.house import (
     publish,
     read,
     run,
+    short_of_cover,
     trade,
     traded,
 )
@@ -148,6 +149,15 @@ def test_a_gain_that_has_been_paid_is_not_owed_again_at_a_default():
 @pytest.mark.parametrize(("owes", "loss"), [(4, 1), (5, 0), (6, 0)])
 def test_a_creditor_that_owes_more_than_its_claim_has_no_loss(owes, loss):
     assert Debt(owed=5, owes=owes).loss == loss
+
+
+def test_a_default_pays_an_earlier_obligation_from_the_securities_in_the_cover():
+    """Bob owes Alice 40.00 from a cycle, and has since pledged 300 shares at 0.20."""
+    world = short_of_cover()
+    before = world.free("alice", SHARE)
+    world.do([Issue(SHARE, BOB, 300), PostCover(BOB, NET, SHARE, 300)], "issuer", "bob")
+    declare_default(world)
+    assert (world.free("alice", SHARE) - before, world.free("bob", SHARE), debts(world)) == (200, 100, [])
 
 
 # Amounts beyond 64 bits
@@ -261,6 +271,23 @@ def test_from_version_9_on_a_close_out_counts_a_dividend_from_before_two_reorgan
     reorganise(world, MANDATORY["split"])
     publish(world, SHARE, "0.5", TODAY + 2)
     reorganise(world, terms_of(ReorganisationKind.MERGER, outturn(NEW_SHARE, 1)))
+    declare_default(world)
+    assert losses(world, "bob") == {ALICE: (claim, claim, 0)}
+
+
+@pytest.mark.parametrize(("rules", "is_split", "claim"), [(8, False, 200), (9, True, 230)])
+def test_from_version_9_on_a_close_out_at_the_present_price_counts_a_missed_dividend(rules, is_split, claim):
+    """Bob has sold ten shares for 8.00. They bring 0.30, and are then worth 10.00."""
+    world = with_outturns(house(bob={CASH: 300}))
+    world.rules_version = rules
+    join(world, "alice")
+    join(world, "bob", cover={CASH: 300})
+    world.do(traded([leg("bob", "alice", SHARE, 10), leg("alice", "bob", CASH, 800)]), "sse")
+    open_trades.pay(world, "dividend")
+    fails.run(world, at(TODAY + 1, 17))
+    if is_split:
+        reorganise(world, MANDATORY["split"])
+    publish(world, SHARE, "0.5" if is_split else "1", TODAY + 1 + is_split)
     declare_default(world)
     assert losses(world, "bob") == {ALICE: (claim, claim, 0)}
 

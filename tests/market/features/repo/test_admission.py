@@ -7,13 +7,16 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.repos import CloseOutRepos, MoveRepoMargin, OpenRepo, SubstituteRepo
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.repos import CloseOutRepos, IncomeTo, MoveRepoMargin, OpenRepo, SubstituteRepo
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.text.rates import NO_RATE
+from tests.market.authority import by_authority
 from tests.market.features.contracts.endings import quote
 from tests.market.features.corporate_actions.reorganising import NEW_SHARE
 from tests.market.features.corporate_actions.servicing import ISSUER, announced
@@ -99,3 +102,25 @@ def test_only_the_increase_of_the_collateral_must_fit_a_limit(kind, owner, limit
         run(world, at(TODAY, 15))
     world.do(replace(granted, limit=limit), "broker", *BOTH)
     assert world.judged(SubstituteRepo(made.id, BOND, 120), *BOTH)[0] == expected
+
+
+def test_an_agreement_lists_a_security_once():
+    twice = replace(NO_CALLS, eligible=(Eligible(BOND, NO_RATE), Eligible(BOND, NO_RATE + 1)))
+    market().refuse("bad_repo", twice, *BOTH, rule="an asset is eligible twice")
+
+
+def test_a_buyer_with_title_cannot_keep_the_income():
+    rule = "under a transfer of title the income goes to the seller"
+    market().refuse("bad_repo", repo(income=IncomeTo.BUYER), *BOTH, rule=rule)
+
+
+@pytest.mark.parametrize(("units", "expected"), [(U64_MAX // 90, "ok"), (U64_MAX // 90 + 1, "overflow")])
+def test_the_cash_that_the_collateral_buys_fits_64_bits(units, expected):
+    assert market().judged(repo(units=units), *BOTH)[0] == expected
+
+
+def test_a_seller_whose_pledge_is_frozen_opens_no_further_repo():
+    world = market()
+    started(world, PLEDGED_REPO)
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=BOND), "regulator", "court")
+    world.refuse("order_stops", repo(PLEDGED_REPO, asset=SHARE), *BOTH)
