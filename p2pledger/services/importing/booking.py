@@ -204,7 +204,7 @@ class Plan(NamedTuple):
     ``CORRECT``, and ``cancellers`` has only the counterparty of a matched trade. ``is_held``: it needs no hold.
     ``counterparty`` is set if a correction changes it, and ``participants`` has only the firm's account.
     ``replaced`` has the terms that a correction was planned on, if the rules can guard them. ``kept_legs`` are
-    the side's legs with its charges, as tuples, if a correction changes only its reference or place.
+    the legs of the corrected side with the charges that it keeps, as tuples.
     """
 
     booked: ImportedTrade

@@ -420,8 +420,9 @@ class Search:
             has_pieces = not views or is_divided(views[0])  # Without a view, it is itself a piece of a trade.
             if views:
                 status, changes = combined_status(views), settled_changes(views)
-                if is_cut and not self._difference(trade, _as_agreed(found, views[0]))[0]:
-                    is_same, column, was = True, "", ""
+                if is_cut:
+                    column, was = self._difference(trade, _as_agreed(found, views[0]))
+                    is_same, was = not column, was if column else ""
         days, sides = (found.trade_day, line.settle_day), (delivery.giver, delivery.taker)
         legs = delivery.asset, delivery.amount, payment.asset, payment.amount * (len(found.legs) > 1)
         booked = ImportedTrade(trade.salt, line.reference, *days, *sides, *legs, found.calendar, version=version or 0)

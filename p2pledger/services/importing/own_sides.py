@@ -7,16 +7,19 @@ holds too: a row whose side is on the ledger is that side, even if its file name
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
+from typing import Final
 
 from p2pledger.client.api.preparing.places import OTC
 from p2pledger.client.api.reading.queries import Queries
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.market.instructions import corrected_terms
+from p2pledger.primitives.market.instructions import Leg, corrected_terms
+from p2pledger.primitives.responses.charges import InstructionCharges
 from p2pledger.primitives.responses.matching import IN_DOUBT, SUPERSEDED, WITHDRAWN, SideStatus
-from p2pledger.primitives.responses.views import InstructionLine, InstructionStatement
+from p2pledger.primitives.responses.views import InstructionLine, InstructionStatement, LegLine
 from p2pledger.services.importing.answers import doubt_text
 from p2pledger.services.importing.booking import (
     CORRECT,
@@ -31,6 +34,8 @@ from p2pledger.services.importing.instructions import Booking, Search
 from p2pledger.services.importing.outcomes import CANCELLED, CANCELLING, NOT_THERE, PENDING, SETTLED
 from p2pledger.services.importing.staging import Row
 from p2pledger.services.importing.vocabulary import AMEND, PLACE_OF_TRADE
+
+_HAS_CHARGES: Final = "It has charges or further legs that may not fit this row. Use 'instruction correct'"
 
 
 class OwnSideSearch(Search):
@@ -229,7 +234,9 @@ class OwnSideSearch(Search):
             return self._note_state(row, trade, booking, side)
         has_same_terms = not booking.was
         booking = booking._replace(was=was, status=PENDING if is_rejected else booking.status)
-        if cause := self._side_obstacle(trade, booking, side, is_original=is_original):
+        cause = self._side_obstacle(trade, booking, side, is_original=is_original)
+        legs = () if cause or trade.is_cancellation else await _corrected_legs(trade, queries, found, has_same_terms)
+        if cause := cause or _HAS_CHARGES * (legs is None):
             self._note_change(row, trade, was, booking)
             there = f"trade {trade.reference} is on the ledger{f' with {was}' * bool(was)}"
             return self._staging.fail(row, column, f"{there}. {cause}")
@@ -245,8 +252,8 @@ class OwnSideSearch(Search):
         if step == CORRECT and Gate.GUARDED_AMENDMENTS.applies(self._market.rules_version):
             present = corrected_terms(line.reference, found.trade_day, line.settle_day, found.calendar, found.legs)
             plan = plan._replace(replaced=present)
-        if step == CORRECT and has_same_terms and len(found.legs) > len(trade.legs):  # A row states no charges.
-            plan = plan._replace(kept_legs=tuple((x.giver, x.taker, x.asset, x.amount) for x in found.legs))
+        if legs:
+            plan = plan._replace(kept_legs=tuple((x.giver, x.taker, x.asset, x.amount) for x in legs))
         if is_conflicting and trade.is_cancellation:
             detail = f"the row cancels only your side of {line.reference}: {WITHDRAWN}"
             self._staging.note_discrepancy(row, side.state, trade.reference, detail, side.id)
@@ -308,6 +315,24 @@ class OwnSideSearch(Search):
             return 'If references restart each day, set references = "daily" in a mapping; to correct it, "unique"'
         is_meant = self._options.correct or (trade.action and not is_original)
         return "" if is_meant else "To correct it, give --correct"
+
+
+async def _corrected_legs(
+    trade: ImportedTrade, queries: Queries, found: InstructionStatement, has_same_terms: bool
+) -> Sequence[Leg | LegLine] | None:
+    """Return the legs of a corrected side. A row states no charges, so the side keeps its own.
+
+    Return None if they may not fit the row: it changes an account or an asset, or its amount may include them.
+    """
+    if has_same_terms and len(found.legs) > len(trade.legs):
+        return found.legs
+    positions = (await queries.view(InstructionCharges, "instruction_charges", found.line.id)).statement.positions
+    if not positions and len(found.legs) <= 2:
+        return trade.legs
+    routes = Counter((x.giver, x.taker, x.asset) for at, x in enumerate(found.legs) if at not in positions)
+    if trade.has_charges or routes != Counter((x.giver, x.taker, x.asset) for x in trade.legs):
+        return None
+    return *trade.legs, *(found.legs[at] for at in positions)
 
 
 def _differs_from_its_trade(side: SideStatus, line: InstructionLine) -> bool:

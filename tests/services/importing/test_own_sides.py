@@ -272,3 +272,23 @@ def test_a_row_keeps_the_commission_of_its_side_or_says_what_to_do(tmp_path, p2p
         shown = p2pledger("instruction", "show", "S", *home).data
         assert "COMMON" in shown
         assert "charge" in shown
+
+
+@pytest.mark.slow
+def test_a_corrected_side_keeps_its_fee_or_the_row_is_refused(tmp_path, p2pledger):
+    with started(tmp_path) as cluster:
+        firms = Firms(cluster, tmp_path)
+        customer, home = firms.open_sub_account(SELLER, "ICBC"), ("--directory", firms.homes[SELLER])
+        legs = f"{SELLER},{BUYER},{BOND},4; {BUYER},{SELLER},CNY@ICBC,44; {SELLER},CSDC,CNY@ICBC,1"
+        dates = "--trade-date", str(TODAY), "--settlement-date", str(firms.due)
+        parties = "--by", SELLER, "--counterparty", BUYER, "--own-reference", "S"
+        assert p2pledger("instruction", "enter", *parties, *dates, "--legs", legs, *home).code == 0
+
+        assert "with the amount 44.00" in firms.load(SELLER, "S,4,45").problems[0].cause
+        [problem] = firms.load(SELLER, "S,4,44", account=customer, correct=True).problems
+        assert "It has charges" in problem.cause
+        assert [entered(firms.load(SELLER, "S,5,55", correct=True)) for _ in range(2)] == [1, 0]
+        before = cluster.ledger().holdings(SELLER)["CNY@ICBC"]
+        firms.load(BUYER, "B,5,55").check()
+        assert firms.delivered() == 5
+        assert round(cluster.ledger().holdings(SELLER)["CNY@ICBC"] - before) == 55 - 1
