@@ -380,7 +380,8 @@ class MatchingUpgrade(PartRow):
     are sought for trade dates before ``day``.
 
     An upgrade to rules version 10 writes a second row, under ``PRICE_UPGRADE_KEY``. It has only a ``day``: trade dates
-    before it may have trades whose listed cash includes fees (``earlier_prices.py``).
+    before it may have trades whose listed cash includes fees (``earlier_prices.py``). So may a later trade date that
+    has an empty row under ``earlier_date_key``.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -396,6 +397,12 @@ class MatchingUpgrade(PartRow):
 
 
 PRICE_UPGRADE_KEY: Final = MatchingUpgrade.key(bytes((10,)))
+PRICE_PASS: Final = (1).to_bytes(32)
+"""The reference of the pass of rules version 10."""
+
+
+def earlier_date_key(trade_day: int) -> bytes:
+    return MatchingUpgrade.key(bytes((10,)), trade_day.to_bytes(8))
 
 
 # Reading and writing --------------------------------------------------------------------------------------------------

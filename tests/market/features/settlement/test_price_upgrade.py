@@ -346,3 +346,65 @@ def test_a_search_that_is_cut_short_causes_a_doubt_only_for_earlier_trade_dates(
     send(world, *(replace(report(f"a>b 7 shares, b>a {cash}", f"U{cash}"), **dates) for cash in (600, 601)))
     send(world, sold := replace(side("a", "b", SALE), **dates))
     assert status(world, sold) == expected
+
+
+def dated(days, *operations):
+    return [replace(each, trade_day=TODAY + days, settle_day=TODAY + days) for each in operations]
+
+
+def upgraded(days):
+    """Return a network on version 10, some days after its upgrade. Without days, it is founded on that version."""
+    world = founded(9 if days else 10)
+    world.set_parameters(retention_days=1)
+    send(world, report("a>b 1 shares, b>a 1", "FIRST"))
+    upgrade(world)
+    world.pass_days(days)
+    return world
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("days", "price"), [(0, "seller"), (0, "agent"), (2, "seller"), (2, "agent")])
+def test_a_retired_trade_of_version_10_at_another_price_causes_no_doubt(days, price):
+    world = upgraded(days)
+    made, sold = dated(days, report("a>b 7 shares, b>a 600"), side("a", "b", f"a>b 7 shares, {PRICES[price]} price"))
+    send(world, made)
+    world.pass_days(3)
+    assert world.books.row(InstructionRow, made.id) is None
+    send(world, sold)
+    assert status(world, sold) == "waiting"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("days", [0, 2])
+@pytest.mark.parametrize("legs", [BILLED, "a>b 7 shares, b>agent 700 price"])
+def test_nor_does_a_search_for_earlier_trades_on_a_date_without_any(days, legs, monkeypatch):
+    world = upgraded(days)
+    monkeypatch.setattr(long_search, "MAX_SEARCHED", 1)
+    send(world, *dated(days, *(report(f"a>b 7 shares, b>a {cash}", f"U{cash}") for cash in (703, 704))))
+    send(world, *(sides := dated(days, side("a", "b", legs))))
+    assert status(world, sides[0]) == "waiting"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("has_passed", [False, True])
+def test_an_earlier_trade_that_is_dated_ahead_is_not_repeated(has_passed, monkeypatch):
+    world = founded(9)
+    send(world, *dated(7, report("a>b 7 shares, b>agent 700, c>sse 3")))
+    if has_passed:
+        upgrade(world)
+    else:
+        monkeypatch.setattr(rekeying, "_take_step", lambda *arguments: 1)
+        world.rules_version = 10
+    send(world, *(sides := dated(7, side("a", "b", "a>b 7 shares, b>agent 700 price"))))
+    assert status(world, sides[0]) == "conflicting"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("reference", "expected"), [("", "waiting"), ("T", "conflicting")])
+@pytest.mark.parametrize("guess", [2, 3])
+def test_a_price_confirms_no_guess_of_an_earlier_trades_hidden_fee(guess, reference, expected):
+    world = with_earlier_trade("report", PRICES["agent"], "a>tax 3", is_closed=True)
+    upgrade(world)
+    legs = f"a>b 7 shares, b>agent 700 price, a>tax {guess} price"
+    send(world, bought := side("b", "a", legs, reference, venue=SSE))
+    assert status(world, bought) == expected

@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.rows import LegRow, has_defined_price,
 from p2pledger.market.features.settlement.trade.parts import Pieces
 from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of
 from p2pledger.market.features.settlement.trade.trade_keys import BOTH_FIRMS, TradeKey, add_search_work
+from p2pledger.market.reading.readers import is_closed
 from p2pledger.market.rule import BlockContext, require_asset
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
@@ -90,7 +91,9 @@ def compare_side(
         if has_labels and stated.is_charge:
             leg = _take_charge(books, meant, stated.amount, left, tolerance)
         else:
-            leg = _take_equal(books, key, stated, left, tolerance, takes_charges=not has_labels)
+            # By marking it as price, a side could otherwise confirm its guess of a hidden fee.
+            takes_charges = not has_labels and (takes_part or stated.is_charge or not _hides_fees(books))
+            leg = _take_equal(books, key, stated, left, tolerance, takes_charges=takes_charges)
         if leg:
             link.legs.append(leg if takes_part else stated)
             continue
@@ -102,6 +105,10 @@ def compare_side(
     if not has_labels:
         return None if any(is_between_firms(books, key, leg) for leg in left) else link
     return None if any(must_state(books, key, side.sender, venue, leg) for leg in left) else link
+
+
+def _hides_fees(books: Books) -> bool:
+    return bool(price_height(books)) and is_closed(books)
 
 
 def has_same_principal(

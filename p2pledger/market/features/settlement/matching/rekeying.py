@@ -24,6 +24,7 @@ from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.rows import (
+    PRICE_PASS,
     PRICE_UPGRADE_KEY,
     InstructionRow,
     IsoReason,
@@ -40,6 +41,7 @@ from p2pledger.market.features.settlement.timing.outages import has_unwatched_ru
 from p2pledger.market.features.settlement.trade.record import record_of
 from p2pledger.market.features.settlement.trade.trade_keys import (
     SIDE,
+    KeyedInstruction,
     find_listing,
     key_of,
     list_by_terms,
@@ -71,15 +73,14 @@ lazy from p2pledger.market.features.settlement.matching.placing import (
 )
 lazy from p2pledger.market.features.settlement.matching.venue_reports import place_report
 lazy from p2pledger.market.features.settlement.trade.parts import Pieces, is_live
-lazy from p2pledger.market.features.settlement.upgrades.earlier_prices import move_to_present_terms
+lazy from p2pledger.market.features.settlement.upgrades.earlier_prices import mark_earlier_date, move_to_present_terms
 lazy from p2pledger.market.features.settlement.upgrades.earlier_trades import list_existing_trade
 
 PAGE_ROWS: Final = 128
 _FINAL: Final = (Reason.OVER_LIMIT, Reason.BAD_NETTING, Reason.EXPELLED)
 """The refusals that end a report which has only waited for a registration. They would have refused its entry."""
 _ALL: Final = bytes(32)
-_PRICES: Final = (1).to_bytes(32)
-"""The reference of the pass of rules version 10. The pass over ``_ALL`` may still be running beside it."""
+"""The reference of the pass of rules versions 8 and 9. It may still be running beside ``PRICE_PASS``."""
 
 
 type Rekey = Callable[[Books, BlockContext, TradeId, InstructionRow, bool], int]
@@ -114,8 +115,10 @@ def begin_price_upgrade(books: Books, block: BlockContext) -> bool:
     if upgrade is None or upgrade.price_height:
         return False
     books.put(MatchingUpgrade, MatchingUpgrade.key(), replace(upgrade, price_height=block.height))
-    books.put(MatchingUpgrade, PRICE_UPGRADE_KEY, MatchingUpgrade(_day_after(block)))
-    _continue(books, _PRICES, Rekeying(is_in_matching=True), 0)
+    # A new network gets here too, if retention begins before its first instruction. It has no earlier trades.
+    if not books.is_empty(Table.INSTRUCTIONS) or books.has_rows(KeyedInstruction, KeyedInstruction.prefix()):
+        books.put(MatchingUpgrade, PRICE_UPGRADE_KEY, MatchingUpgrade(_day_after(block)))
+    _continue(books, PRICE_PASS, Rekeying(is_in_matching=True), 0)
     return True
 
 
@@ -157,6 +160,7 @@ def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: Instru
 
     A matched trade keeps its stored labels, so its credit, its nets and its funding stay as they are.
     """
+    mark_earlier_date(books, row.trade_day)
     if row.is_unmatched and row.is_bilateral:
         if _needs_placing(books, block, identifier, row):
             _place_waiting(books, block, identifier, row)
@@ -255,14 +259,14 @@ def _take_step(books: Books, block: BlockContext, reference: bytes, rekey: Rekey
     position = books.row(Rekeying, rekeying_key(books, reference)) or Rekeying()
     upgrade = books.row(MatchingUpgrade, MatchingUpgrade.key()) or MatchingUpgrade()
     before_height = max(upgrade.height, upgrade.terms_height) if reference == _ALL else block.height
-    if reference == _PRICES:
+    if reference == PRICE_PASS:
         before_height = upgrade.price_height
 
     def visit(identifier: bytes, *, only_lists: bool) -> int:
         row = require_instruction(books, identifier)
         if row.entry.height >= before_height or not row.is_principal or row.leg_count > LEGS_IN_BASE_COST:
             return 1
-        if reference == _PRICES:
+        if reference == PRICE_PASS:
             return _reprice(books, block, TradeId(identifier), row)
         return rekey(books, block, TradeId(identifier), row, only_lists)
 
@@ -287,7 +291,7 @@ def _take_step(books: Books, block: BlockContext, reference: bytes, rekey: Rekey
 
 
 def _next_page(books: Books, account: bytes, after: bytes) -> list[bytes]:
-    if account in (_ALL, _PRICES):
+    if account in (_ALL, PRICE_PASS):
         keys = (key for key, _ in books.rows(InstructionRow, after=after or None))
     else:
         indexes = PARTICIPATIONS, OPEN_INSTRUCTIONS  # An account that only receives is no participant.

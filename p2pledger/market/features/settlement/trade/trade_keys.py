@@ -34,7 +34,7 @@ from typing import Annotated, ClassVar, Final, NamedTuple
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
-from p2pledger.market.conditions.parties import KeyedAccount, holder_of, party_of
+from p2pledger.market.conditions.parties import KeyedAccount, Rekeying, holder_of, party_of, rekeying_key
 from p2pledger.market.conditions.retired import LAST_DAY, horizon_day
 from p2pledger.market.conditions.venues import venues_of
 from p2pledger.market.features.settlement.legs.charges import principal_legs
@@ -42,12 +42,15 @@ from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.legs.inferred_labels import infer_labels
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.rows import (
+    PRICE_PASS,
+    PRICE_UPGRADE_KEY,
     InstructionRow,
     LegRow,
     Matched,
     MatchingUpgrade,
     TradeId,
     accounts_in,
+    earlier_date_key,
     has_defined_price,
     legs_of,
     price_height,
@@ -163,14 +166,28 @@ def terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[L
 def sought_terms(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> list[TermsKey]:
     """Return the terms under which an instruction's trade may be listed.
 
-    After an upgrade, these include its terms by the labels of rules version 9. An earlier trade keeps those if its
-    price is unclear, if it has retired, and until the upgrade's pass has reached it.
+    On a trade date with earlier trades, these include its terms by the labels of rules version 9. Such a trade keeps
+    those if its price is unclear, if it has retired, and until the upgrade's pass has reached it.
     """
     terms = terms_key(books, key, row, legs)
-    if price_height(books) <= 1:
+    if not may_have_earlier_trades(books, key.trade_day):
         return [terms]
     former = _terms_of_labelled(books, key, row, infer_labels(books, legs, row.place_of_trade))
     return [terms] if former == terms else [terms, former]
+
+
+def may_have_earlier_trades(books: Books, trade_day: int) -> bool:
+    """Return whether a trade from before rules version 10 may have this trade date.
+
+    One can be dated long after the upgrade. The upgrade's pass marks such dates, so all dates count until it ends.
+    """
+    if (upgrade := books.row(MatchingUpgrade, PRICE_UPGRADE_KEY)) is None:
+        return False
+    return (
+        trade_day < upgrade.day
+        or books.row(MatchingUpgrade, earlier_date_key(trade_day)) is not None
+        or books.row(Rekeying, rekeying_key(books, PRICE_PASS)) is not None
+    )
 
 
 def former_terms_key(books: Books, key: TradeKey, row: InstructionRow, legs: Sequence[LegRow]) -> TermsKey | None:

@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     MatchingUpgrade,
     TradeId,
+    earlier_date_key,
     has_defined_price,
     legs_of,
 )
@@ -34,6 +35,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     add_search_work,
     find_listing,
     former_terms_key,
+    may_have_earlier_trades,
     scan_any_cash,
     subject_of,
     terms_key,
@@ -50,10 +52,12 @@ def at_any_cash(
 ) -> Iterable[tuple[bytes, KeyedInstruction]]:
     """Return the listings with an instruction's terms but any cash; none unless it may repeat an earlier trade.
 
-    That needs an upgrade, and an earlier trade date or a paying agent. The caller limits the search.
+    On a trade date that lay ahead at the upgrade, it also needs a paying agent. The caller limits the search.
     """
     upgrade = books.row(MatchingUpgrade, PRICE_UPGRADE_KEY)
-    if upgrade is None or not (key.trade_day < upgrade.day or has_agents_price(books, record.legs)):
+    if upgrade is None or not may_have_earlier_trades(books, key.trade_day):
+        return ()
+    if key.trade_day >= upgrade.day and not has_agents_price(books, record.legs):
         return ()
     return scan_any_cash(books, terms_key(books, key, record.row, record.legs), *classes)
 
@@ -78,6 +82,13 @@ def may_have_same_price(
         return False
     ours, theirs = terms_key(books, key, record.row, record.legs), terms_key(books, key, row, legs)
     return abs(ours.cash - theirs.cash) <= ours.tolerance + theirs.tolerance
+
+
+def mark_earlier_date(books: Books, trade_day: int) -> None:
+    """Record an earlier instruction's trade date, if it lay ahead at the upgrade."""
+    upgrade = books.row(MatchingUpgrade, PRICE_UPGRADE_KEY)
+    if upgrade is not None and trade_day >= upgrade.day:
+        books.put(MatchingUpgrade, earlier_date_key(trade_day), MatchingUpgrade())
 
 
 def move_to_present_terms(books: Books, block: BlockContext, identifier: TradeId, trade: InstructionRow) -> bool:
