@@ -11,7 +11,7 @@ from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import AllowPartial
-from p2pledger.primitives.market.instructions import Affirm, Cancel, SetHold
+from p2pledger.primitives.market.instructions import Affirm, Cancel, SetHold, own_reference_salt
 from tests.market.closing import close
 from tests.market.days.market import ACCOUNTS, UNITS
 from tests.market.features.settlement.priced import (
@@ -408,3 +408,16 @@ def test_a_price_confirms_no_guess_of_an_earlier_trades_hidden_fee(guess, refere
     legs = f"a>b 7 shares, b>agent 700 price, a>tax {guess} price"
     send(world, bought := side("b", "a", legs, reference, venue=SSE))
     assert status(world, bought) == expected
+
+
+@pytest.mark.slow
+def test_a_doubt_ends_if_it_came_only_from_a_transactions_limit_of_work():
+    world = upgraded(0.001)
+    world.set_parameters(block_work=500_000)
+    world.do([report(f"a>b 7 shares, b>a {600 + number}", f"T{number}") for number in range(50)], "sse")
+    sold = side("a", "b", SALE, otc=True)
+    sides = [replace(sold, salt=own_reference_salt(name), own_reference=name) for name in map(str, range(60))]
+    world.do(sides, "a")
+    assert status(world, sides[-1]) == "conflicting"
+    world.pass_days(0.001)
+    assert {status(world, each) for each in sides} == {"waiting"}

@@ -16,6 +16,10 @@ _RESERVED_WORK: Final = MAX_EFFORT // 8
 """The work that a search leaves to its transaction, so that the rest of the operation is not refused for it."""
 
 
+def has_room_to_search(block: BlockContext) -> bool:
+    return block.effort.has_room(_RESERVED_WORK)
+
+
 class LongSearch:
     """Yields listings for one search step each, up to ``MAX_SEARCHED`` and while the transaction has room.
 
@@ -29,7 +33,7 @@ class LongSearch:
     def __iter__(self) -> Iterator[tuple[bytes, KeyedInstruction]]:
         for count, (identifier, listing) in enumerate(self._listings):
             self._block.effort.note(SlowPath.LISTED_TRADE)
-            if count == MAX_SEARCHED or not self._block.effort.has_room(_RESERVED_WORK):
+            if count == MAX_SEARCHED or not has_room_to_search(self._block):
                 self.unread = TradeId(identifier)
                 return
             add_search_work(self._block, SEARCH_STEP_WORK)

@@ -28,6 +28,7 @@ from p2pledger.market.features.settlement.lifecycle.rejections import can_be_res
 from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting, wait_for_counterpart
 from p2pledger.market.features.settlement.matching.decision import Answer, Decision, decide_side, doubted_trade
 from p2pledger.market.features.settlement.matching.linking import link_side, put_conflicting
+from p2pledger.market.features.settlement.matching.long_search import has_room_to_search
 from p2pledger.market.features.settlement.matching.pairing import pair
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -156,7 +157,7 @@ def _attach_to_trade(
         put_conflicting(books, key, side.id, side.row.with_situation(Situation.LINK_REFUSED), decision.trade)
         return
     if decision.is_in_doubt:
-        _put_in_doubt(books, key, side, decision.trade)
+        _put_in_doubt(books, block, key, side, decision.trade)
         return
     mark = books.savepoint()
     try:
@@ -194,9 +195,11 @@ def _put_unlinked(
     put_conflicting(books, key, side.id, side.row.with_situation(Situation.LINK_REFUSED), trade)
 
 
-def _put_in_doubt(books: Books, key: TradeKey, side: TradeRecord, trade: TradeId) -> None:
+def _put_in_doubt(books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, trade: TradeId) -> None:
     put_conflicting(books, key, side.id, side.row.with_situation(Situation.IN_DOUBT), trade)
     list_side_by_terms(books, key, side.id, side.row)
+    if block.has(Gate.BOUNDS_DECIDE_NOTHING) and not has_room_to_search(block):
+        retry_later(books, block, side)  # The doubt may come from a search that was cut short. A task has more room.
 
 
 def _pair_or_wait(books: Books, block: BlockContext, side: TradeRecord, last: bytes, answers: bytes) -> TradeId | None:
@@ -277,7 +280,7 @@ def _set_aside_if_barred(books: Books, block: BlockContext, waiting: TradeRecord
     key = subject_of(books, waiting.id, waiting.row)
     if key is None or not (trade := doubted_trade(books, block, waiting, key)):
         return False
-    _put_in_doubt(books, key, waiting, trade)
+    _put_in_doubt(books, block, key, waiting, trade)
     return True
 
 
