@@ -7,7 +7,7 @@ import pytest
 from p2pledger import check_record, sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.sides import daily_salt
 from p2pledger.services.importing.booking import reference_salt, side_key
 from tests.cli.conftest import p2pledger as p2pledger
@@ -212,6 +212,17 @@ def test_a_draft_that_is_sent_after_a_direct_affirmation_is_refused(market, p2pl
     market.buy("B-2", 7)
     assert "already_matched" in sign_and_send(market, p2pledger, draft)
     assert market.settle() == (7, 0)
+
+
+@pytest.mark.slow
+def test_an_entered_side_keeps_the_instruction_that_it_answers(market):
+    theirs = market.buy("B-1", 7)
+    market.sell("S-1", 7, answers=theirs)
+    terms = {"by": SELLER, "counterparty": BUYER, "legs": legs(7), "own_reference": "S-2", **DATES}
+    with pytest.raises(P2PLedgerError, match="already affirmed"):
+        market.seller.market.instruct(answers=theirs, **terms).check()
+    with pytest.raises(InvalidInput, match="64"):
+        market.seller.market.instruct(answers=theirs[:16], **terms)
 
 
 def sign_and_send(market, p2pledger, draft):

@@ -113,6 +113,7 @@ class Instruct(Operation):
     article = _SETTLEMENT_ARTICLE
     command = Command("instruction enter", "Enter a settlement instruction.")
     work = Work(1_500, per_byte=3)
+    refers_to: ClassVar = {"answers": ""}  # It takes the whole identifier, and no prefix.
 
     by: Account
     """The sender: a party to the trade, or its venue."""

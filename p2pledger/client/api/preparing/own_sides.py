@@ -98,7 +98,7 @@ class SideDefaults:
         calendar, money = await self.read_market(client, [leg.asset for leg in operation.legs], stated)
         if operation.origin is Origin.VENUE or operation.leg_count != len(operation.legs):
             return replace(operation, calendar=calendar)
-        return build_side(
+        side = build_side(
             operation.by,
             operation.counterparty,
             operation.legs,
@@ -115,6 +115,7 @@ class SideDefaults:
             otc=operation.otc,
             labels=operation.labels,
         )
+        return replace(side, answers=operation.answers)
 
     async def read_market(self, client: Queries, assets: Iterable[bytes], calendar: str | None) -> tuple[str, bytes]:
         """Return the calendar of a side with these assets, and its only money or none.
