@@ -203,7 +203,7 @@ def affirm(state, side_id, other_id, account=None, tolerance=0, place=""):
     own = state.side(side_id)
     if own is None:
         outcomes = enter(state, side_id, terms.with_account(account or firm), tolerance, account, other_id)
-        return outcomes if place == VENUE else _joined(outcomes, side_id, lambda each: each.side(other_id).trade)
+        return _joined(outcomes, side_id, lambda each: each.side(other_id).trade)
     if _references_differ(own.terms, terms):
         raise RefusedError("the common references differ")
     terms = terms._replace(common_reference=terms.common_reference or own.terms.common_reference)

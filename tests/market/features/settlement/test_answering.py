@@ -5,11 +5,11 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.primitives.chain.transactions import decode_operation
-from p2pledger.primitives.market.instructions import Cancel, own_reference_salt
+from p2pledger.primitives.market.instructions import Affirm, Cancel, own_reference_salt
 from p2pledger.primitives.responses.matching import Affirmation, SideStatus
 from tests.market.closing import close
 from tests.market.days.market import ACCOUNTS
-from tests.market.features.settlement.priced import corrected, founded, report, send, side, status
+from tests.market.features.settlement.priced import SSE, corrected, founded, report, send, side, status
 from tests.market.reading.queries import seen
 
 A, B = ACCOUNTS["a"], ACCOUNTS["b"]
@@ -78,6 +78,41 @@ def test_an_affirmation_of_a_cancelled_instruction_takes_no_equal_one(world):
     late = affirming(world, target, "A-1")
     send(world, Cancel(target.id, B), twin(target))
     world.refuse("instruction_closed", late, "a")
+
+
+def test_an_affirmation_of_a_cancelled_venues_trade_is_refused_as_closed(world):
+    send(world, target := report(SALE))
+    late = affirming(world, target, "A-1")
+    send(world, *(Cancel(target.id, each) for each in (A, B, SSE)))
+    world.refuse("instruction_closed", late, "a")
+
+
+def test_an_affirmation_follows_a_side_that_a_report_has_linked_meanwhile(world):
+    send(world, target := side("b", "a", SALE, "T"))
+    first, second = (affirming(world, target, each) for each in ("A-1", "A-2"))
+    send(world, trade := report(SALE), first)
+    assert trade_of(world, first) == trade.id
+    world.refuse("already_matched", second, "a")
+
+
+def test_a_report_that_is_linked_to_the_firms_trade_can_be_affirmed_once(world):
+    send(world, trade := side("b", "a", SALE, "T"))
+    world.do(Affirm(trade.id, A, trade.digest), "a")
+    send(world, target := report(SALE))
+    first, second = (affirming(world, target, each) for each in ("A-1", "A-2"))
+    send(world, first)
+    assert trade_of(world, first) == trade.id
+    world.refuse("already_matched", second, "a")
+
+
+@pytest.mark.parametrize("reference", ["", "T"])
+def test_an_affirmation_does_not_wait_for_a_venues_report(world, reference):
+    send(world, target := side("b", "a", SALE, reference))
+    own = replace(affirming(world, target, "A-1"), venue=SSE)
+    assert "affirm the venue's report" in world.refuse("not_matched", own, "a")
+    send(world, trade := report(SALE))
+    send(world, own := affirming(world, trade, "A-1"))
+    assert trade_of(world, own) == trade.id
 
 
 def test_an_affirmation_that_may_repeat_a_venues_trade_needs_its_place(world):

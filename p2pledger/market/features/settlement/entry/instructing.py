@@ -102,10 +102,9 @@ class InstructRule:
 
 def _take_answer(books: Books, block: BlockContext, row: InstructionRow, side: Instruct) -> None:
     """Take the legs of a side that answers an instruction, and join it with that one."""
-    target = require_unanswered(books, side)
-    place = partial(place_instruction, answers=side.answers)
+    place = partial(place_instruction, answers=require_unanswered(books, side))
     take_legs(books, block, TradeId(side.id), row, side.legs, place, labels=side.labels)
-    require_joined(books, side, target)
+    require_joined(books, side)
 
 
 def _require_unused_identifier(books: Books, block: BlockContext, identifier: TradeId, operation: Instruct) -> None:

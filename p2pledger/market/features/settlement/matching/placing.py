@@ -34,6 +34,7 @@ from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
     IsoReason,
+    Matched,
     Situation,
     TradeId,
     affirmation_key,
@@ -63,7 +64,6 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 
 MAX_BARRED: Final = 4
@@ -89,7 +89,7 @@ def place_instruction(
 
     ``last`` is its sender if that has just entered or changed the terms, and so pays for a late match. ``is_new`` is
     false for an instruction that was on the ledger before, and so cannot be refused for its link any more. ``answers``
-    names the only instruction with which it may be paired, or the only trade of its venue to which it may be linked.
+    names the only instruction with which it may be paired, or the only trade to which it may be linked.
     """
     assert row.is_bilateral, "a venue's report and an instruction without a counterparty are placed elsewhere"
     assert row.is_unmatched, "only an accepted instruction is placed, and only until it has matched"
@@ -107,8 +107,8 @@ def place_instruction(
     if is_being_rekeyed(books, key):
         wait_for_registration(books, block, side)
         return
-    answers_venue = bool(answers) and require_instruction(books, answers).origin is Origin.VENUE
-    decision = decide_side(books, block, side, key, answers if answers_venue else b"")
+    answers_trade = bool(answers) and require_instruction(books, answers).matched is Matched.MATCHED
+    decision = decide_side(books, block, side, key, answers if answers_trade else b"")
     if decision.answer is not Answer.NEW:
         _attach_to_trade(books, block, key, side, decision, is_new=is_new)
     elif row.venue:
