@@ -45,22 +45,37 @@ QUANTITY: Final = re.compile(
 _HELD_PART: Final = (
     r"availab|\bfree\b|pledg|block|frozen|(?:long|short) term|verfugbar|gesperrt|disponi|bloque|blocca|beschikbaar"
     r"|dostepn|blokad|zablok|tillganglig|tilgjengelig|可用|可卖|可賣|冻结|可能|注文中|가능"
+    r"|sellable|sale?able|trade?able|restricted|\b(?:un)?(?:vested|locked)\b"
 )
 HELD_PART: Final = re.compile(_HELD_PART)
 """Matches a part of a position, which cannot exceed the whole."""
 PART_OF_QUANTITY: Final = re.compile(
     rf"{_HELD_PART}|pending|loan|\blent\b|remain|order|prev|change|%|在途|剩余|库存|委托|今日|当日|委託|注文|주문|미체결|전일"
+    r"|unsettled|opening|beginning|starting|anfangs|期初"
 )
+WHOLE_POSITION: Final = re.compile(r"^(?:total|held|owned|(?:(?:closing|ending|current|total) )?balance)$")
+"""Matches a header that may be a position's quantity as well as its value."""
+SETTLED_QUANTITY: Final = re.compile(
+    r"^(?:(?:qty|quantity|shares|units) )?settled$|^settled (?:qty|quantity|shares|units|position|holding|nominal)$"
+)
+"""Matches the part of a position that the ledger holds. A market value may include the pending trades."""
 FILLED_QUANTITY: Final = re.compile(
     r"^(?:(?:qty|quantity|shares) )?(?:filled|executed)$|^(?:fill(?:ed)?|exec(?:uted)?) (?:qty|quantity|shares)$"
 )
 """Matches the executed part of an order's quantity."""
 FILL_PRICE: Final = re.compile(r"^(?=.*(?:price|\bpx\b))(?!.*(?:last|first|cost)).*(?:\bavg|average|\bfill|\bexec)")
 """Matches the price at which a whole order has traded. Outside a list of orders, an average may be a cost."""
+_TOTAL_PRICE: Final = (
+    r"(?!.*(?:\b(?:per|pro|je|par|por|share)\b|unit))"
+    r".*(?:tota+l|gesamt|summe|kurs(?:wert|va?e?rd[ei])|koerswaarde|[价價][金款]|[总總][价價])"
+)
+"""Matches the price of all of a row's units, which is an amount."""
 PRICE: Final = re.compile(
+    rf"^(?!{_TOTAL_PRICE}).*(?:"
     r"price|\bpx\b|\bnav\b|\bquote\b|\brate$|\bprix|\bcours\b|koers|\bkurs|preis|\bpris\b|prezzo|precio|preco|cotac"
     r"|\bcena|hinta|价|價|単価"
     r"|quotazione|cotizac|kurssi|(?:aktie|snitt|slut|stangnings|schluss)kurs|現在値|基準価額|終値|단가|현재가|가격|체결가|종가"
+    r")"
 )
 PART_PRICE: Final = re.compile(r"(?:last|first) (?:fill|exec)")
 """Matches the price of one of an order's fills."""
@@ -115,13 +130,11 @@ SETTLEMENT_DATE: Final = re.compile(
     r"settle|\bsett\b|valu[et]|valeur|\bvalor|reglement|regolamento|liquida|likvid|oppgj|afwikkel|交收|交割|结算|受渡"
     r"|rozlicz|rozrach|afvikl|maksupaiva|결제"
 )
-_ORDER_DATE: Final = (
-    r"order|\bplaced|submit|aufgabe|auftrag|\bordre|\borden\b|\bordine|\bordem|zlecen|委[托託]|注文|주문"
-)
-ORDER_DATE: Final = re.compile(rf"^(?!.*(?:exec|\bfill|ausfuhr|esecu|ejecu)).*(?:{_ORDER_DATE})")
-"""Matches the day on which an order was given. It may have been filled days later."""
+_ORDER: Final = r"order|\bplaced|submit|aufgabe|auftrag|\bordre|\borden\b|\bordine|\bordem|zlecen|委[托託]|注文|주문"
+ORDER: Final = re.compile(rf"^(?!.*(?:exec|\bfill|ausfuhr|esecu|ejecu)).*(?:{_ORDER})")
+"""Matches the day or the entry of an order, rather than of its execution. It may have been filled days later."""
 OTHER_DATE: Final = re.compile(
-    rf"{_ORDER_DATE}|report|statement|print|open|expir|matur|acqui|\bas of|process|post|book|bokf|buchung|record"
+    rf"{_ORDER}|report|statement|print|open|expir|matur|acqui|\bas of|process|post|book|bokf|buchung|record"
     r"|^(?:date )?time$|gultig|valid|geldig|waznos|fallig|echeance|vencim|scadenza|comptab|contab|boek|bogf|ksieg"
     r"|kaufdatum|買付日|取得日|매입일"
 )
@@ -144,6 +157,7 @@ SIDE: Final = re.compile(
 OWNER: Final = re.compile(
     r"account|\bacct|client|customer|owner|holder|portfolio|alloc|konto|depot|kunde|compte|\bconto|cuenta|\bconta\b"
     r"|\bdepa\b|rekening|portefeuille|dossier|[账帐][户号]|股东|客户|口座|rachun|\bsalkku|帳[戶號]|계좌"
+    r"|\bdemat\b(?! (?:qty|quantity|holding|shares|units))"
 )
 NO_OWNER: Final = re.compile(
     r"type|typ$|%|percent|weight|value|balance|amount|currency|devise|divisa|valuta|wahrung|order"
@@ -159,9 +173,16 @@ OTHER_CURRENCY: Final = re.compile(
 )
 """Matches the header of a currency that is not the payment's."""
 QUOTE_CURRENCY: Final = re.compile(r"price|kurs|quot|instrument|security|asset|local")
-DIRECTION: Final = re.compile(r"^(?!.*(?:term|period|gain)).*(?:direction|\bside\b|\blong\b|\bshort\b|position|^l s$)")
+PAYMENT_CURRENCY: Final = re.compile(r"settle|payment|zahlung|abrechn|reglement|betal|结算|決済|결제")
+DIRECTION: Final = re.compile(
+    r"^(?!.*(?:term|period|gain)).*(?:direction|\bside\b|\blong\b|\bshort\b|position|^[bl] s$|^buy sell$"
+    r"|买卖|買賣|売買|多空|方向)"
+)
 """Matches the header of a column that tells long positions from short ones. A tax lot's term has the same words."""
-OTHER_SECURITY: Final = re.compile(r"underlying|\broot\b|basiswert|\bold\b|\bnew\b|prev")
+OTHER_SECURITY: Final = re.compile(
+    r"underlying|\broot\b|basiswert|\bold\b|\bnew\b|prev|sous jacent|subyacente|sottostante|onderliggend"
+    r"|underligg[ae]nde|bazow|^[标標]的|正股|原資産|기초 ?자산"
+)
 OPTION_NAME: Final = re.compile(r"\b(?:call|put)\b.*\d|\d.*\b(?:call|put)\b|\d ?[CP]\b|\d{6}[CP]\d", re.IGNORECASE)
 """Matches the name of an option, whose row may have the ticker of its underlying."""
 CASH_LINE: Final = re.compile(
@@ -191,7 +212,8 @@ OPEN_OR_CLOSE: Final = re.compile(r"(?:buy|sell)[ _](?:to[ _](?:open|close|cover
 """Matches an entry that shows the column of sides, although it may be a short sale or a trade in an option."""
 NO_PLAIN_TRADE: Final = re.compile(
     rf"{_NOT_LIVE}|short|cover|\bto (?:open|close)|opening|closing|option|future|\bcall\b|\bput\b|\bcfd|repo\b|forex"
-    r"|\bfx\b|currency|back\b|融|回购|信用|先物|신용|대주|공매|융자|선물",
+    r"|\bfx\b|currency|back\b|融|回购|信用|先物|신용|대주|공매|융자|선물"
+    r"|買取|買戻|返済|新規|返售|[資券][買賣]|매수청구",
     re.IGNORECASE,
 )
 """Matches an entry that may speak of buying or selling, but is no outright trade in a security."""

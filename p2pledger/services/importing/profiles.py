@@ -38,7 +38,10 @@ _MIN_SHARE: Final = 0.8
 """The share of a column's filled cells that decides its kind. The others may be typing errors."""
 _TIME: Final = re.compile(r"\d\d?:\d\d(:\d\d([.,]\d+)?)?( ?[AP]M)?( [A-Z]{2,4})?")
 _NOT_AVAILABLE: Final = re.compile(r"n/?a|none|null", re.IGNORECASE)
-_DIRECTIONS: Final = {"long": "long", "l": "long", "short": "short", "s": "short"}
+_DIRECTIONS: Final = {
+    **dict.fromkeys(("long", "l", "buy", "多", "多头", "買建"), "long"),
+    **dict.fromkeys(("short", "s", "sell", "空", "空头", "売建"), "short"),
+}
 
 
 class Kind(StrEnum):
@@ -276,7 +279,7 @@ def find_shown_currencies(layout: Layout, sample: Sample, name: str = "amount") 
 
 
 def _read_direction(text: str) -> str:
-    return _DIRECTIONS.get(key_of(text), "")
+    return _DIRECTIONS.get(read_side(text) or key_of(text), "")
 
 
 def _may_have_directions(values: set[str]) -> bool:

@@ -142,7 +142,8 @@ class _Proposal:
         at = layout.places.get("instrument")
         unused = [at for at, each in enumerate(layout.headings) if each.meaning in (UNDECIDED, DESCRIBES)]
         if "instrument" in layout.missing:
-            return Clues(set(), {layout.label(at): sample.values(at) for at in unused if self._may_name(at)}, (), False)
+            naming = [at for at in unused if self._may_name(at) and not hints.OTHER_SECURITY.search(self._words[at])]
+            return Clues(set(), {layout.label(at): sample.values(at) for at in naming}, (), False)
         shown = self._find_possible_currencies() * ("currency" in layout.missing)
         lacks_amount = "amount" in layout.missing and "price" in layout.places and not self._find_open_numbers()
         if at is None:
@@ -491,6 +492,8 @@ class _Proposal:
             side, end = hints.guess_side(text)
             if side and text not in with_terms:
                 side = ""  # A payment such as "Share purchase credit" has neither a security nor a quantity.
+            if side and _may_repeat_execution(text, moves):
+                continue
             if side and name == "side":
                 is_sentence = len(text.split()) > _MAX_WORDS
                 is_safe = all(hints.guess_side(other)[0] == side for other in moves if other.startswith(text[:end]))
@@ -513,6 +516,14 @@ class _Proposal:
         if not (counts and prices and amounts) or (settled is not None and not all(rows.texts(settled))):
             return False
         return all(count > 0 and price > 0 > paid for count, price, paid in zip(counts, prices, amounts, strict=True))
+
+
+def _may_repeat_execution(entry: str, entries: Collection[str]) -> bool:
+    """Return whether an entry names an order, in a table that also lists executions."""
+    if not hints.ORDER.search(hints.words_of(entry)):
+        return False
+    others = (other for other in entries if not hints.ORDER.search(hints.words_of(other)))
+    return any(hints.guess_side(other)[0] for other in others)
 
 
 def _agree(these: Sequence[Decimal], those: Sequence[Decimal]) -> bool:

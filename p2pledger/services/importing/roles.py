@@ -251,7 +251,7 @@ class Roles:
         settled = self._hinted(hints.SETTLEMENT_DATE, self._free(Kind.DATE))
         self._assign("settlement_date", self._single(self._having("settlement_date") or settled))
         dates = [at for at in self._free(Kind.DATE) if at not in settled]
-        dates = [at for at in dates if not hints.ORDER_DATE.search(self._words[at])]
+        dates = [at for at in dates if not hints.ORDER.search(self._words[at])]
         events = [at for at in dates if not hints.OTHER_DATE.search(self._words[at])]
         candidates = self._having("trade_date") or self._hinted(hints.TRADE_DATE, events) or events or dates
         if candidates and all(self._days(at) == self._days(candidates[0]) for at in candidates):
@@ -317,6 +317,10 @@ class Roles:
                 self.proposed |= dict.fromkeys((*counts, *(count for count, _ in rivals)), UNDECIDED)
             if rivals or self._is_exceeded(quantity):
                 quantity = None
+        if quantity is not None and (doubts := self._find_other_counts(quantity, is_confirmed=bool(pairs))):
+            self.proposed |= dict.fromkeys(doubts, UNDECIDED)
+            if quantity not in self._having("quantity"):
+                self.proposed[quantity], quantity = UNDECIDED, None
         fitting = [price for count, price in pairs if count == quantity]
         price = fitting[0] if fitting and prices else self._single(fitting or prices)
         self._assign("quantity", quantity)
@@ -334,6 +338,20 @@ class Roles:
         if not (found or is_exact):
             found = [each for each in triples if products.fits(*each)]
         return [(count, price) for count, price, _ in found]
+
+    def _find_other_counts(self, quantity: int, *, is_confirmed: bool) -> list[int]:
+        """Return the columns that differ from a quantity, but may have the units that settle or are held.
+
+        A product does not refute filled or settled units: the amount may be that of the order or the traded position.
+        """
+        numbers, is_named = self._free(Kind.NUMBER), quantity in self._having("quantity")
+        if self._layout.headings[quantity].is_mapped:
+            return []
+        others = self._hinted(hints.FILLED_QUANTITY if self.table == "trades" else hints.SETTLED_QUANTITY, numbers)
+        if self.table == "holdings" and not (is_confirmed or is_named):
+            others += self._hinted(hints.WHOLE_POSITION, numbers)
+        counts = [each.copy_abs() for each in self.sample.numbers(quantity) or ()]
+        return [at for at in others if [each.copy_abs() for each in self.sample.numbers(at) or ()] != counts]
 
     def _is_exceeded(self, quantity: int) -> bool:
         """Return whether a part of some position is larger than this column, which is then no whole position."""
@@ -393,7 +411,8 @@ class Roles:
         has_unit = amount is not None and any(self._layout.headings[amount].unit.currencies[:1])
         currency = self._currency_of(amount, columns)
         if currency is None and not has_unit:
-            currency = self._single(self._having("currency") or general)
+            paid_in = self._hinted(hints.PAYMENT_CURRENCY, general)  # In a later file, equal columns may differ.
+            currency = self._single(self._having("currency") or [*paid_in, *general])
         if currency is None and not has_unit and price is not None and self.is_unconverted:
             currency = self._find_price_currency(price, columns)
         self._assign("currency", currency)

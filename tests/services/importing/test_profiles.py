@@ -229,7 +229,14 @@ def positions(header, *cells):
 
 @pytest.mark.parametrize(
     ("header", "long", "short"),
-    [("Position Direction", "LONG", "SHORT"), ("Long/Short", "Long", "Short"), ("L/S", "L", "S")],
+    [
+        ("Position Direction", "LONG", "SHORT"),
+        ("Long/Short", "Long", "Short"),
+        ("L/S", "L", "S"),
+        ("Side", "Buy", "Sell"),
+        ("买卖", "买", "卖"),
+        ("多空", "多", "空"),
+    ],
 )
 def test_a_short_position_is_not_read_as_a_long_one(tmp_path, header, long, short):
     text = positions(header, f"300,{long}", f"40,{short}")

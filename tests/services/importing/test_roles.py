@@ -356,7 +356,7 @@ def test_an_unrecognised_table_asks_only_about_its_open_columns(tmp_path):
 
 
 def test_an_exact_product_refutes_a_near_one(tmp_path):
-    text = f"ISIN,Settled Units,Traded Units,Price,Market Value\n{BOND},99,100,2.50,250.00\n{NOTE},49,50,3.00,150.00"
+    text = f"ISIN,Voting Units,Held Units,Price,Market Value\n{BOND},99,100,2.50,250.00\n{NOTE},49,50,3.00,150.00"
     _, rows = draft(tmp_path, text, defaults={"party": "Ann"})
     assert [cells["quantity"] for _, cells in rows] == ["100", "50"]
 
@@ -429,3 +429,70 @@ def test_a_footnotes_star_skips_no_security(tmp_path):
 def test_a_tolerance_is_proposed_only_if_the_value_still_confirms_the_units(tmp_path, cells, tolerance):
     positions(tmp_path, f"SLW,1.50,{cells}")
     assert Format.load(tmp_path / "t.toml").tolerance == tolerance
+
+
+def owned(folder, *lines):
+    return draft(folder, "\n".join(lines), defaults={"party": "Ann"})
+
+
+@pytest.mark.parametrize("header", ["标的代码", "Symbole sous-jacent", "原資産 銘柄コード"])
+def test_an_underlying_is_not_proposed_as_the_security(tmp_path, header):
+    _, rows = owned(tmp_path, f"持仓,{header},代码,Delta", "2,OS31,X1001,0.5", "3,SLW,X1002,0.4")
+    assert [cells["instrument"] for _, cells in rows] == ["X1001", "X1002"]
+
+
+@pytest.mark.parametrize(
+    "headers",
+    ["Sellable Quantity,Sum", "Unvested Shares,Sum", "Opening Units,Sum", "Plan Units,Total"],
+)
+def test_a_part_or_an_earlier_state_is_not_proposed_as_the_position(tmp_path, headers):
+    text, rows = owned(tmp_path, f"ISIN,{headers},Sector", f"{BOND},80,100,Wood", f"{NOTE},50,50,Reed")
+    assert '= "quantity"' not in text
+    assert all(isinstance(row, Problem) for row in rows)
+
+
+@pytest.mark.parametrize("traded", ["Traded Units", "Quantity"])
+def test_a_market_value_does_not_refute_the_settled_units(tmp_path, traded):
+    text, _ = owned(tmp_path, f"ISIN,Settled Units,{traded},Last Price,Market Value", f"{BOND},1000,1020,7.00,7140.00")
+    assert '"Settled Units" = "?"' in text
+
+
+@pytest.mark.parametrize(("ordered", "filled"), [("Units Wanted", 98), ("Quantity", 60), ("Quantity", 100)])
+def test_an_orders_value_does_not_refute_its_filled_units(tmp_path, ordered, filled):
+    header = f"Trade Date,Side,ISIN,{ordered},Filled,Price,Net Amount,Currency"
+    text, _ = draft(tmp_path, f"{header}\n2026-03-16,Buy,{BOND},100,{filled},7.00,700.00,EUR")
+    assert ('"Filled" = "?"' in text) == (filled != 100)
+
+
+@pytest.mark.parametrize("header", ["Total Price", "Kurswert in Zahlungswährung", "成交價金", "Prezzo totale"])
+def test_the_price_of_all_units_is_the_amount(tmp_path, header):
+    _, rows = draft(tmp_path, f"Trade Date,Side,ISIN,Quantity,{header},Currency\n2026-03-16,Buy,{BOND},20,644.40,EUR")
+    assert terms(rows) == [f"2026-03-16 Ann {BOND} 20 644.4 EUR"]
+
+
+def test_a_total_price_per_share_is_a_price(tmp_path):
+    header = "Trade Date,Side,ISIN,Quantity,Total Price Per Share,Currency"
+    text, _ = draft(tmp_path, f"{header}\n2026-03-16,Buy,{BOND},20,32.22,EUR")
+    assert '"Total Price Per Share" = "price"' in text
+
+
+@pytest.mark.parametrize(
+    ("purchase", "other"), [("Ausführung: Kauf", "Auftrag: Kauf"), ("Buy order filled", "Buy order"), ("買付", "買取")]
+)
+def test_an_order_or_a_repurchase_beside_a_purchase_is_a_question(tmp_path, purchase, other):
+    rows = [f"2026-03-16,{entry},{BOND},5,161.00,EUR" for entry in (purchase, other)]
+    text, _ = draft(tmp_path, "\n".join(["Trade Date,Side,ISIN,Quantity,Amount,Currency", *rows]))
+    assert f'"{purchase}" = "buy"' in text
+    assert f'"{other}" = "?"' in text
+
+
+def test_of_equal_currencies_the_payments_is_proposed(tmp_path):
+    header = "Trade Date,Side,ISIN,Quantity,Handelswährung,Zahlungswährung,Amount"
+    draft(tmp_path, f"{header}\n2026-03-16,Buy,{BOND},20,EUR,EUR,644.40")
+    (later := tmp_path / "later.csv").write_text(f"{header}\n2026-03-17,Buy,{BOND},20,USD,EUR,590.10", "utf-8")
+    assert terms(read_rows(later, Format.load(tmp_path / "t.toml"))) == [f"2026-03-17 Ann {BOND} 20 590.1 EUR"]
+
+
+def test_demat_accounts_are_not_added_up(tmp_path):
+    _, rows = owned(tmp_path, "Demat,ISIN,Held Quantity", f"4711,{BOND},80", f"4712,{BOND},20")
+    assert [cells["party"] for _, cells in rows] == ["4711", "4712"]
