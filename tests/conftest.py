@@ -16,6 +16,7 @@ from p2pledger import core
 from tests import forking, shares, skips
 from tests.foreign_values import one_digit_context
 from tests.public_data import DATA, PublicData
+from tests.recorded_results import RecordedResults
 from tests.retired_rules import allow_retired_rules
 from tests.sizes import FULL_SIZE
 
@@ -54,7 +55,7 @@ if PROFILE == "ci":
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
-        "--rewrite", action="store_true", help="write scenarios and conformance vectors as the code behaves now"
+        "--rewrite", action="store_true", help="write scenarios, vectors and results as the code behaves now"
     )
     parser.addoption(
         "--share", choices=[*map(str, shares.SHARES), "all"], help="run the slow and full-size tests of a share"
@@ -68,6 +69,7 @@ def pytest_configure(config: pytest.Config) -> None:
     is_partial = is_filtered or option.share != "all" or "::" in "".join(config.args)
     if option.record_durations and is_partial:
         raise pytest.UsageError("--record-durations needs --share=all, and whole files or folders")
+    config.pluginmanager.register(RecordedResults(config))
 
 
 def _is_selected(item: pytest.Item, share: str | None) -> bool:

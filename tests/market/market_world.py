@@ -53,6 +53,7 @@ from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, 
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.schemas import Operation
 from tests.market.small_market import altered, header, key
+from tests.recorded_results import note_block
 
 ROLES = {
     "operator": ("operator",),
@@ -240,6 +241,7 @@ class World:
         for leaf in result.due.swept.retired:  # The index rebuilds the leaves from the parent's state.
             end = 1 + Table(leaf[0]).key_width
             assert self.version.get(leaf[0], leaf[1:end]) == leaf[end:]
+        note_block(result)
         self.version, self.batches = result.version, columns
         if self.checked:
             assert check_conservation(self.version) == []

@@ -1,11 +1,10 @@
 """Trades for the tests: instructions, calendars and offers by the names of people, with what most tests do not care for
-filled in. Salts count up, so that no two are alike."""
+filled in. Each has a salt of its own."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from itertools import count
 
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.market.calendars import HalfDay, Lateness, OffsetChange, SetCalendar
@@ -23,17 +22,12 @@ from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.text.dates import NO_OFFSET
 from tests.market.market_world import BOND, CASH, DAY_MS, START_MS, World, account
+from tests.market.salts import salt
 
 TODAY = START_MS // DAY_MS
 """The day on which every world begins: a Monday."""
 MINUTE_MS = 60_000
 HOUR_MS = 60 * MINUTE_MS
-
-_SALTS = count(1)
-
-
-def salt() -> bytes:
-    return next(_SALTS).to_bytes(16, "big")
 
 
 def leg(giver: str, taker: str, asset: bytes, amount: int) -> Leg:

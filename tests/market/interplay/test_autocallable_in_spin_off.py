@@ -14,6 +14,8 @@ from tests.market.features.orders.stops import stopped
 from tests.market.market_world import CASH, account, founded
 from tests.market.trading import TODAY, at
 
+pytestmark = pytest.mark.unrecorded  # A deployment has a random salt.
+
 
 def profit(observations, prices, record_day):
     world = with_outturns(founded())

@@ -1,7 +1,7 @@
 """A record's identifier does not follow from its terms, and the ledger still refuses its repeat."""
 
-import os
 from dataclasses import replace
+from hashlib import sha256
 from itertools import product
 
 import pytest
@@ -18,6 +18,7 @@ from tests.market.features.contracts.contracts import agreed, loan
 from tests.market.features.exchange.venue import bid, cancel, listed
 from tests.market.features.parties.customers import order_over
 from tests.market.market_world import BOND, account, founded, in_bulk
+from tests.market.salts import salt as next_salt
 from tests.market.trading import TODAY, dvp, instruct
 
 ALICE = account("alice")
@@ -38,7 +39,9 @@ def public(operation):
 
 
 def private(operation, salt=b""):
-    return replace(operation, salt=(salt or public(operation).salt)[:SHARED_BYTES] + os.urandom(TAIL_BYTES))
+    return replace(
+        operation, salt=(salt or public(operation).salt)[:SHARED_BYTES] + sha256(next_salt()).digest()[:TAIL_BYTES]
+    )
 
 
 def titles(world, signers, *operations):

@@ -1,7 +1,6 @@
 """Calls holders' votes, casts ballots and reads the results."""
 
 from dataclasses import replace
-from itertools import count
 
 from p2pledger.market.features.ballots.rows import VoteStatus, require_vote
 from p2pledger.market.overview import views
@@ -13,18 +12,18 @@ from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.ballots import Ballots, HoldersVote
 from p2pledger.primitives.responses.packing import unpack
 from tests.market.market_world import DAY_MS, SHARE, account
+from tests.market.salts import salt
 from tests.market.small_market import key
 
 ALICE, BOB, CAROL, DAVE, BROKER, ISSUER, CSDC = map(
     account, ["alice", "bob", "carol", "dave", "broker", "issuer", "csdc"]
 )
 SHARE_ACROSS = asset_id("US0378331005@CCDC")
-_SALTS = count()
 
 
 def terms_in(world, **changes):
     today = world.now_ms // DAY_MS
-    terms = CallVote(ISSUER, next(_SALTS).to_bytes(16), "Merge?", (SHARE,), today, (today + 3) * DAY_MS)
+    terms = CallVote(ISSUER, salt(), "Merge?", (SHARE,), today, (today + 3) * DAY_MS)
     return replace(terms, **changes)
 
 

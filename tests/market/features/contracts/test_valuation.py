@@ -246,6 +246,7 @@ def test_a_note_observes_the_corrected_price_and_takes_no_correction_for_a_split
     assert note.gains["broker"] == 5_000
 
 
+@pytest.mark.unrecorded
 def test_a_note_on_a_pair_observes_its_correction(monkeypatch):
     monkeypatch.setattr(autocallable, "UNDERLYING", f"{asset_text(SHARE)}/CNY@ICBC")
     test_a_note_observes_the_corrected_price_and_takes_no_correction_for_a_split()

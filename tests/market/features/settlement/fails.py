@@ -75,7 +75,7 @@ def agreed(world, trades, order=None):
         if order is None or tuple(sorted(range(len(made)), key=lambda index: made[index].id)) == order:
             break
     affirmed = [affirm(each, trade[1]) for each, trade in zip(made, trades, strict=True)]
-    world.do(made + affirmed, *{name for trade in trades for name in trade[:2]})
+    world.do(made + affirmed, *sorted({name for trade in trades for name in trade[:2]}))
     return [each.id for each in made]
 
 

@@ -49,7 +49,7 @@ def pair(world, legs=None, own=("A-1", "B-1"), **terms):
 def allocate(world, block, by, *shares, agreed_by="a"):
     allocations = tuple(Allocation(ACCOUNTS[name], units) for name, units in shares)
     signers = {by[0], agreed_by[0], *(name[0] for name, _ in shares)}
-    world.do(AllocateBlock(block, ACCOUNTS[by], BOND, allocations, (ACCOUNTS[agreed_by],)), *signers)
+    world.do(AllocateBlock(block, ACCOUNTS[by], BOND, allocations, (ACCOUNTS[agreed_by],)), *sorted(signers))
 
 
 def allow_parts(world, *names):
