@@ -143,7 +143,7 @@ def test_each_is_tried_and_charged_before_the_cut_off(minute, count):
     run(world, at(TODAY, 16))
     assert {state(world, each).settlement for each in trades} == {Settlement.FAILING}
     run(world, at(TODAY, 17))
-    assert [(row.debtor, row.amount) for _, row in world.books.rows(Penalty)] == [(BROKER, 40)] * COUNT  # 0.2 bp
+    assert [(row.debtor, row.amount) for _, row in world.books.rows(Penalty)] == [(BROKER, 20)] * COUNT  # 0.1 bp
 
 
 def test_a_barred_firm_delays_no_other_trade_of_its_partners():
