@@ -97,6 +97,7 @@ def do_business(network):
     assert gains(network, before) == [3.5, 7, 0]
 
 
+@pytest.mark.slow
 def test_the_lies_mislead_a_client_that_trusts_their_node(network, wire):
     before, wire.lies[network.liar] = balances(network), theft(network, "view sub_accounts")
     with sync.connect(network.office, node=network.liar_name) as ledger:

@@ -55,6 +55,7 @@ def test_a_cancelled_trade_pays_no_charges_after_it_has_retired(days):
     assert outcome(world) == (0, 0, 0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("window", "settles_after", "days"), [(0, 2, 9), (5, 2, 9), (0, 14, 32)])
 def test_a_report_pays_its_charges_until_its_deadline_although_the_window_has_passed(window, settles_after, days):
     """The firms answer within 20 business days of the settlement date, so the fee and the duty are still due.

@@ -71,6 +71,7 @@ def test_under_version_8_the_holder_of_record_keeps_the_rights_and_owes_their_ou
     assert _play(Stop, REPOS["ended"], 8) == ([195, 205], [105, 95])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("market", MARKETS)
 @pytest.mark.parametrize("delay", [Stop, Outage])
 def test_a_delayed_trade_passes_on_rights_in_their_grace_period(delay, market):
@@ -78,6 +79,7 @@ def test_a_delayed_trade_passes_on_rights_in_their_grace_period(delay, market):
     assert _count_outcome(twin) == ([203, 197], [103, 97])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("market", MARKETS)
 @pytest.mark.parametrize(
     "delay",

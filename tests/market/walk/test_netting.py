@@ -136,6 +136,7 @@ def test_a_side_of_a_defaulted_member_that_settles_is_found(monkeypatch):
         sell_above_the_cap("default")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("failure", ["hold", "shortage"])
 def test_the_charge_of_such_a_side_may_wait_for_the_end_of_the_close_and_no_longer(failure, monkeypatch):
     assert sell_above_the_cap(failure, other_trades=20)

@@ -153,6 +153,7 @@ def revised(monkeypatch):
     return calls
 
 
+@pytest.mark.slow
 def test_new_blocks_revise_only_the_families_that_they_touch(days, revised):
     def derived_after(*transactions):
         days.block(days.world.now_ms + 1, *transactions)

@@ -131,6 +131,7 @@ def answer_only(monkeypatch, count):
     monkeypatch.setattr(Client, "rehearse", lambda client, signed, time_ms: rehearse(client, signed[:count], time_ms))
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", ["size", "time"])
 def test_a_large_import_is_rehearsed_in_parts(cluster, tmp_path, monkeypatch, limit):
     if limit == "size":

@@ -60,6 +60,7 @@ def expect(report, units, expected):
         assert (report.check().reconciled > 0, units) == (True, expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("terms", "headers", "cells", "settings", "expected"),
     [
@@ -198,6 +199,7 @@ def test_a_holding_is_read_as_meant_or_refused(cluster, load, terms, headers, ce
     expect(report, held(cluster, isin), expected)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("terms", "headers", "cells", "expected"),
     [
@@ -360,6 +362,7 @@ def test_a_balance_in_pence_is_not_issued_as_pounds(tmp_path):
     assert [cells["quantity"] for _, cells in found[:2]] == ["50", "50"]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "identity", [{}, {"own_side": True}, {"references": "content"}, {"references": "content", "whole_days": True}]
 )

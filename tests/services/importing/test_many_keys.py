@@ -23,6 +23,7 @@ def indexes_few_keys(monkeypatch):
     monkeypatch.setattr("p2pledger.client.access.key_folders.MAX_UNINDEXED", 3)
 
 
+@pytest.mark.slow
 def test_the_files_decide_the_round_trips_and_the_keys_that_are_read(desk: Desk, monkeypatch) -> None:
     def check_one_trade() -> int:
         with counted_queries() as queries:

@@ -18,6 +18,7 @@ def paged(web: Web, path: str) -> list[Any]:
     return page["lines"] + (paged(web, page["next"].removeprefix(f"{PREFIX}/api/v1/")) if page["next"] else [])
 
 
+@pytest.mark.slow
 def test_each_open_trade_is_in_one_queue_once(explorer: Web) -> None:
     def codes(path: str) -> list[tuple[str, str]]:
         return sorted((one["line"]["reference"], one["line"]["code"]) for one in paged(explorer, path))
@@ -85,6 +86,7 @@ def test_a_statement_adds_up(explorer: Web) -> None:
     assert (found["adds_up"], found["lines"][-1]["balance"]) == (True, "10201255.00")
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 7])
 def test_the_pages_of_a_statement_join_to_the_whole(explorer: Web, limit: int) -> None:
     path = "parties/broker-1/statement?first=2020-01-01"

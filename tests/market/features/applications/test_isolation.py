@@ -193,6 +193,7 @@ def test_the_end_of_the_stack_is_at_the_same_place_in_every_run(tmp_path, how):
     assert len(receipts_at_depths(sandbox, sandbox.build([sandbox.sign_call("deepest", by="alice", how=how)]))) == 1
 
 
+@pytest.mark.slow
 def test_the_limit_on_recursion_does_not_depend_on_specialisation(tmp_path):
     sandbox = Sandbox(["alice"], application=write(tmp_path / "a.py", NESTED))
     block = sandbox.build([sandbox.sign_call("recurse", by="alice", depth=depth) for depth in range(40, 420, 10)])

@@ -30,6 +30,7 @@ def test_the_expiry_waits_for_its_own_price_if_it_was_agreed_under_version_10(ag
     assert (row_of(world, contract).status, gain(world)) == (ContractStatus.ENDED, paid)
 
 
+@pytest.mark.slow
 def test_a_price_that_never_comes_is_asked_for_and_not_guessed():
     contract = bought(world := founded(), THURSDAY, publishers=("auditor", "sse"))
     for day in THURSDAY - 1, FRIDAY:

@@ -102,6 +102,7 @@ def test_a_round_continues_across_the_upgrade(monkeypatch):
     assert remaining(world) == set()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("kind", "rules_version", "ceiling", "keeps_up"),
     [("settled", 9, 64, True), ("cancelled", 9, BUDGET, True), ("settled", 8, 64, False)],
