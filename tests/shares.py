@@ -17,7 +17,7 @@ from collections import Counter
 from functools import cache
 from pathlib import Path
 
-SHARES = range(1, 7)
+SHARES = range(1, 9)
 EVERY_RUN = (
     "tests/cli/test_settlement_day.py::",
     "tests/released/test_chains.py::",
