@@ -236,7 +236,9 @@ class OwnSideSearch(Search):
         booking = booking._replace(was=was, status=PENDING if is_rejected else booking.status)
         cause = self._side_obstacle(trade, booking, side, is_original=is_original)
         legs = () if cause or trade.is_cancellation else await _corrected_legs(trade, queries, found, has_same_terms)
-        if cause := cause or _HAS_CHARGES * (legs is None):
+        if legs is None:
+            cause = _HAS_CHARGES
+        if cause:
             self._note_change(row, trade, was, booking)
             there = f"trade {trade.reference} is on the ledger{f' with {was}' * bool(was)}"
             return self._staging.fail(row, column, f"{there}. {cause}")
