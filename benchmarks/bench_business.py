@@ -10,7 +10,7 @@ including the blocks that settle it on the next day. Each figure is the lowest o
     work      the charge for the item's operations, in microseconds, without surcharges
     python    the share of transactions that left the bulk path
 
-PYTHONPATH can select a checkout of the previous release.
+To compare with a release, run its own copy of this script, with its checkout in PYTHONPATH.
 """
 
 from __future__ import annotations
