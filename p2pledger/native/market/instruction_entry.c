@@ -344,11 +344,10 @@ static int may_equal_earlier_trade(const struct p2l_state *state, const struct p
     const uint8_t *venue = row->origin == ORIGIN_VENUE ? row->by : row->venue_size > 0 ? row->venue : nullptr;
     struct p2l_leg inferred[P2L_LEGS_MAX];
     struct p2l_terms_key terms;
-    const uint64_t upgrade_day = p2l_price_upgrade_day(state);
-    const int has_earlier_date = row->trade_day < upgrade_day && !(is_side(row) && row->venue_size > 0);
-    if (!has_earlier_date && count_charges(legs, count) == 0 && (count == 1 || p2l_is_plain_exchange(legs, count)))
+    const int side_names_venue = is_side(row) && row->venue_size > 0;
+    if (side_names_venue && count_charges(legs, count) == 0 && (count == 1 || p2l_is_plain_exchange(legs, count)))
         return 0;
-    if (upgrade_day == 0 && p2l_price_height(state) <= 1)
+    if (!p2l_may_have_earlier_trades(state, row->trade_day))
         return 0;
     for (int i = 0; i < count; i++) {
         inferred[i] = legs[i];
@@ -356,7 +355,7 @@ static int may_equal_earlier_trade(const struct p2l_state *state, const struct p
     }
     if (!p2l_charges_infer(state, inferred, kinds, count, venue) || !p2l_terms_key_make(&terms, key, state, row, inferred, count))
         return 1;
-    if (has_earlier_date || may_have_agent(state, key, legs, count))
+    if (!side_names_venue || may_have_agent(state, key, legs, count))
         terms.tolerance = UINT64_MAX;
     return p2l_terms_key_may_reach(&terms, state, class) || (other_class != class && p2l_terms_key_may_reach(&terms, state, other_class));
 }

@@ -287,13 +287,18 @@ uint64_t p2l_price_height(const struct p2l_state *state)
     return has_row && read_upgrade(found, &upgrade) ? upgrade.price_height : 0;
 }
 
-uint64_t p2l_price_upgrade_day(const struct p2l_state *state)
+int p2l_may_have_earlier_trades(const struct p2l_state *state, uint64_t trade_day)
 {
+    static const uint8_t ANY_PASS[1] = {REKEYING};
+    uint8_t mark[81] = {MATCHING_UPGRADE, GATE_DEFINED_PRICE};
     struct p2l_span found;
     struct upgrade upgrade;
     if (p2l_state_width(state, SHARED) != sizeof PRICE_UPGRADE_KEY || !p2l_state_get(state, SHARED, PRICE_UPGRADE_KEY, &found))
         return 0;
-    return read_upgrade(found, &upgrade) ? upgrade.day : UINT64_MAX;
+    if (!read_upgrade(found, &upgrade) || trade_day < upgrade.day)
+        return 1;
+    p2l_store64(mark + 2, trade_day);
+    return p2l_state_get(state, SHARED, mark, &found) || has_shared_row(state, ANY_PASS, sizeof ANY_PASS);
 }
 
 int p2l_has_defined_price(const struct p2l_state *state, const struct p2l_instruction *row)

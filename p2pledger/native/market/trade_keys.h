@@ -62,8 +62,8 @@ int p2l_trade_keys_begin(struct p2l_journal *journal, const struct p2l_instructi
 /* price_height and has_defined_price in settlement/rows.py. */
 uint64_t p2l_price_height(const struct p2l_state *state);
 int p2l_has_defined_price(const struct p2l_state *state, const struct p2l_instruction *row);
-/* The day of the row under PRICE_UPGRADE_KEY in settlement/rows.py; 0 if there is none. */
-uint64_t p2l_price_upgrade_day(const struct p2l_state *state);
+/* may_have_earlier_trades in trade_keys.py. It is also true during a registration's pass on an upgraded network. */
+int p2l_may_have_earlier_trades(const struct p2l_state *state, uint64_t trade_day);
 
 /* Whether the index of references may list an instruction under this subject. */
 int p2l_references_may_list(const struct p2l_state *state, const uint8_t subject[32]);

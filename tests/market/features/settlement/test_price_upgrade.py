@@ -6,8 +6,14 @@ from itertools import product
 import pytest
 
 from p2pledger.market.conditions.parties import Rekeying
+from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.matching import long_search, rekeying
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import (
+    PRICE_UPGRADE_KEY,
+    InstructionRow,
+    MatchingUpgrade,
+    earlier_date_key,
+)
 from p2pledger.market.features.settlement.trade.trade_keys import KeyedInstruction
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import AllowPartial
@@ -421,3 +427,58 @@ def test_a_doubt_ends_if_it_came_only_from_a_transactions_limit_of_work():
     assert status(world, sides[-1]) == "conflicting"
     world.pass_days(0.001)
     assert {status(world, each) for each in sides} == {"waiting"}
+
+
+@pytest.mark.parametrize("knows_fee", [False, True])
+@pytest.mark.parametrize("is_held_earlier", [False, True])
+@pytest.mark.parametrize(
+    ("payee", "fee", "stage"), [("agent", "b>tax 3", "open"), ("seller", "c>sse 3", "before the pass")]
+)
+def test_another_report_at_the_price_plus_the_fee_lets_no_repeat_pass(
+    payee, fee, stage, is_held_earlier, knows_fee, monkeypatch
+):
+    world, dearer = with_earlier_trade("pair", PRICES[payee], fee), PRICES[payee].replace("700", "703")
+    if stage == "before the pass":
+        monkeypatch.setattr(rekeying, "_next_page", lambda books, account, after: [])
+    other = report(f"a>b 7 shares, {dearer}" + " price" * (not is_held_earlier), "U")
+    send(world, *[other] * is_held_earlier)
+    upgrade(world)
+    send(world, *[other] * (not is_held_earlier))
+    send(world, *stated_as("report", PRICES[payee], fee * knows_fee, is_marked=True))
+    if state(world, other.id).conflict:
+        world.do(Affirm(other.id, ACCOUNTS["b"], other.digest, separate=True), "b")
+    assert settled(world)["b shares"] == 14
+
+
+@pytest.mark.parametrize("form", FORMS)
+@pytest.mark.parametrize("days", [0, 5], ids=["open", "retired"])
+def test_an_earlier_trade_that_is_dated_ahead_is_not_repeated_without_its_fee(form, days):
+    world = founded(9)
+    world.set_parameters(retention_days=1)
+    send(world, *(made := dated(2, *stated_as(form, PRICES["seller"], FEES["third firm's rebate"]))))
+    if form == "pair":
+        world.do(Affirm(made[0].id, ACCOUNTS["c"], made[0].digest), "c")
+    upgrade(world)
+    world.pass_days(days)
+    assert (world.books.row(InstructionRow, made[0].id) is None) == bool(days)
+    for operation in dated(2, *stated_as("pair" if form == "report" else "report", PRICES["seller"], "")):
+        is_overdue = operation.by == SSE and days
+        assert judged(world, operation)[0] == ("bad_value_date" if is_overdue else "ok")
+    world.pass_days(4)
+    assert holdings(world)["b", SHARE] - UNITS == 7
+
+
+def test_the_mark_of_an_earlier_trade_date_leaves_with_the_duplicate_window():
+    world = founded(9)
+    world.set_parameters(retention_days=1, duplicate_window_days=3)
+    send(world, *dated(2, report(SALE)))
+    upgrade(world)
+    marks = []
+    for _ in range(8):
+        world.pass_days(1)
+        world.block()
+        is_in_window = horizon_day(world.books) <= TODAY + 2
+        world.block()
+        marks.append((is_in_window, world.books.row(MatchingUpgrade, earlier_date_key(TODAY + 2)) is not None))
+    assert sorted(set(marks)) == [(False, False), (True, True)]
+    assert world.books.row(MatchingUpgrade, PRICE_UPGRADE_KEY) is not None

@@ -35,7 +35,7 @@ def test_a_held_side_stops_an_allocation_to_another_party(rules_version, is_side
     assert (relation(world, purchase), state(world, piece(block, 1)).holds) == expected
 
 
-@pytest.mark.parametrize(("rules_version", "limit", "is_linked"), [(10, 3, True), (10, 2, False), (9, 3, False)])
+@pytest.mark.parametrize(("rules_version", "limit", "is_linked"), [(10, 3, True), (10, 2, True), (9, 3, False)])
 def test_the_place_reaches_the_allocations_of_an_allocation(rules_version, limit, is_linked, monkeypatch):
     monkeypatch.setattr(venue_reports, "MAX_SUCCESSORS", limit)
     world = market(rules_version)
@@ -44,7 +44,24 @@ def test_the_place_reaches_the_allocations_of_an_allocation(rules_version, limit
     world.do(allocation(piece(block, 1), "b/1", [("b/2", 2), ("c", 4)]), "a", "b", "c")
     purchase = replace(side("c", "P", buyer="c", units=4), counterparty=ACCOUNTS["a"])
     send(world, purchase, report())
+    world.block()
     assert relation(world, purchase) == (part_id(piece(block, 1), 2) if is_linked else "waiting")
+
+
+@pytest.mark.parametrize(("limit", "reached_at_once"), [(1, 1), (2, 2), (3, 2), (4, 3)])
+def test_tasks_take_the_place_to_the_allocations_beyond_the_limit(limit, reached_at_once, monkeypatch):
+    monkeypatch.setattr(venue_reports, "MAX_SUCCESSORS", limit)
+    world = market(10)
+    block = matched_pair(world)
+    levels = [piece(block, 1), part_id(piece(block, 1), 1), part_id(part_id(piece(block, 1), 1), 2)]
+    send(world, allocation(block.id, "b", [("b/1", 6)]))
+    world.do(allocation(levels[0], "b/1", [("b/2", 6)]), "a", "b")
+    world.do(allocation(levels[1], "b/2", [("b/1", 2), ("c", 4)]), "a", "b", "c")
+    purchase = replace(side("c", "P", buyer="c", units=4), counterparty=ACCOUNTS["a"])
+    send(world, held(purchase), report())
+    assert sum(bool(state(world, each).venue) for each in levels) == reached_at_once
+    world.block()
+    assert (relation(world, purchase), state(world, levels[2]).holds) == (levels[2], 1)
 
 
 def with_agent(made, amount, rules_version):

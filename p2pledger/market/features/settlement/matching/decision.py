@@ -77,7 +77,11 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     with_equal_terms,
     within_reach,
 )
-from p2pledger.market.features.settlement.upgrades.earlier_prices import at_any_cash, may_have_same_price
+from p2pledger.market.features.settlement.upgrades.earlier_prices import (
+    at_any_cash,
+    may_have_been_listed_with_fees,
+    may_have_same_price,
+)
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.readers import is_closed, may_be_closed
@@ -356,10 +360,10 @@ def decide_report(
         block.effort.note(SlowPath.LISTED_TRADE)
     # If both firms still wait for this report, an equal trade of theirs is another one.
     if not doubted and waiting_firms != BOTH_FIRMS:
-        doubted = _held_back_by(books, report) or _first_without_held_report(books, equal) or unread
+        doubted = _held_back_by(books, report) or _first_without_held_report(books, block, key, equal) or unread
         if not doubted:
             earlier = _earlier_trades(books, block, report, key, UNREPORTED)
-            doubted = _first_without_held_report(books, earlier.found) or earlier.unread
+            doubted = _first_without_held_report(books, block, key, earlier.found) or earlier.unread
     if doubted:
         return Decision(Answer.CONFLICT, doubted, is_in_doubt=True)
     return Decision(Answer.NEW)
@@ -370,13 +374,16 @@ def _has_other_venue(books: Books, report: TradeRecord, other: TradeRecord) -> b
     return all(venues) and len({firm_of(books, venue) for venue in venues}) == 2
 
 
-def _first_without_held_report(books: Books, trades: Iterable[bytes]) -> TradeId:
+def _first_without_held_report(books: Books, block: BlockContext, key: TradeKey, trades: Iterable[bytes]) -> TradeId:
     """Return the first trade that keeps no equal report in doubt yet. A trade can be repeated by only one report.
 
-    The trade beyond ``MAX_CANDIDATES`` is returned in any case, since the search ends there.
+    The trade beyond ``MAX_CANDIDATES`` is returned in any case, since the search ends there. So is a trade whose
+    listing has included fees: the report that equals that listing may well be another trade.
     """
     for count, trade in enumerate(trades):
         if count == MAX_CANDIDATES or not any(held.has_same_figures for held in held_reports(books, trade)):
+            return TradeId(trade)
+        if may_have_been_listed_with_fees(books, block, key, trade):
             return TradeId(trade)
     return _NO_TRADE
 

@@ -71,7 +71,7 @@ lazy from p2pledger.market.features.settlement.matching.placing import (
     retry_later,
     withdraw,
 )
-lazy from p2pledger.market.features.settlement.matching.venue_reports import place_report
+lazy from p2pledger.market.features.settlement.matching.venue_reports import pass_venue, place_report
 lazy from p2pledger.market.features.settlement.trade.parts import Pieces, is_live
 lazy from p2pledger.market.features.settlement.upgrades.earlier_prices import mark_earlier_date, move_to_present_terms
 lazy from p2pledger.market.features.settlement.upgrades.earlier_trades import list_existing_trade
@@ -216,12 +216,17 @@ def rekey_instructions(books: Books, block: BlockContext, reference: bytes, reke
 
 
 def place_again(books: Books, block: BlockContext, reference: bytes) -> int:
-    """Scheduled task: places an instruction that could not proceed. The cost is its legs and the work of searches."""
-    identifier = TradeId(reference)
+    """Scheduled task: places an instruction that could not proceed, or continues ``pass_venue`` at a block.
+
+    The cost is its legs and the work of searches.
+    """
+    identifier, block = TradeId(reference), _with_own_meter(block)
     row = books.row(InstructionRow, identifier)
+    if row and row.situation is Situation.ALLOCATED and row.venue and block.has(Gate.EXACT_LINKS):
+        pass_venue(books, block, identifier, row.venue)
+        return row.leg_count + block.effort.work // SCHEDULED_TASK_WORK
     if row is None or not row.is_unmatched or not (row.is_side or row.origin is Origin.VENUE):
         return 1
-    block = _with_own_meter(block)
     refusal = _place_waiting(books, block, identifier, row)
     if refusal and refusal.reason in _FINAL and row.origin is Origin.VENUE and not row.conflict:
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, refusal.rule)

@@ -13,7 +13,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
-from itertools import islice
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.actions.late_sides import with_missed_transformations
@@ -80,7 +79,6 @@ from p2pledger.market.features.settlement.trade.parts import (
     Pieces,
     allocations_of,
     is_live,
-    nested_allocations_of,
     pass_consent,
 )
 from p2pledger.market.features.settlement.trade.record import TradeRecord, load_trade, record_of
@@ -352,22 +350,40 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
     if block.has(Gate.EXACT_LINKS):
         list_linked_report(books, trade.id, trade_row)
     add_charges(books, block, trade.id, charges)
-    _pass_venue_to_allocations(books, block, key, trade.id, report.sender)
+    if block.has(Gate.EXACT_LINKS):
+        pass_venue(books, block, trade.id, report.sender)
+    else:
+        for allocation in allocations_of(books, trade.id):
+            _give_venue(books, block, key, allocation, report.sender)
 
 
-def _pass_venue_to_allocations(books: Books, block: BlockContext, key: TradeKey, trade: TradeId, venue: bytes) -> None:
-    """Give a trade's allocations its venue, and offer them to the sides that wait for that venue."""
-    allocations, is_exact = allocations_of(books, trade), block.has(Gate.EXACT_LINKS)
-    if is_exact and allocations:
-        allocations = list(islice(nested_allocations_of(books, trade), MAX_SUCCESSORS))
+def pass_venue(books: Books, block: BlockContext, trade: TradeId, venue: bytes) -> None:
+    """Give a trade's venue to its allocations, and to theirs. Offer each to the sides that wait for that venue.
+
+    It reaches ``MAX_SUCCESSORS`` allocations. For each block that is left, a task continues at once.
+    """
+    blocks = [trade]
+    for each in blocks:
+        pieces = books.row(Pieces, Pieces.key(each)) or Pieces()
+        if not pieces.allocations:
+            continue
+        if each != trade and len(blocks) - 1 + pieces.allocations > MAX_SUCCESSORS:
+            schedule(books, block.time_ms, DueKind.PLACE_AGAIN, each)
+            continue
+        allocations = allocations_of(books, each)
         add_search_work(block, len(allocations) * SEARCH_STEP_WORK)
-    for identifier in allocations:
-        put_instruction(books, identifier, replace(require_instruction(books, identifier), venue=venue))
-        piece = record_of(books, identifier, require_instruction(books, identifier))
-        # An allocation to another party is between other firms than its block.
-        if own_key := subject_of(books, identifier, piece.row) if is_exact else key:
-            for side in sides_awaiting(books, block, piece, own_key).found:
-                offer_trade(books, block, side, identifier)
+        for identifier in allocations:
+            # An allocation to another party is between other firms than its block.
+            own_key = subject_of(books, identifier, require_instruction(books, identifier))
+            _give_venue(books, block, own_key, identifier, venue)
+        blocks += allocations
+
+
+def _give_venue(books: Books, block: BlockContext, key: TradeKey | None, allocation: TradeId, venue: bytes) -> None:
+    put_instruction(books, allocation, replace(require_instruction(books, allocation), venue=venue))
+    piece = record_of(books, allocation, require_instruction(books, allocation))
+    for side in sides_awaiting(books, block, piece, key).found if key else ():
+        offer_trade(books, block, side, allocation)
 
 
 def _affirming_accounts(books: Books, identifier: bytes) -> list[bytes]:

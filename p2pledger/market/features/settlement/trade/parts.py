@@ -11,7 +11,7 @@ of the amount still owed, rounded down. The last part carries the remainder, so 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from fractions import Fraction
 from typing import Annotated, ClassVar, Final
 
@@ -203,15 +203,6 @@ def allocations_of(books: Books, block: bytes) -> list[TradeId]:
     pieces = books.row(Pieces, Pieces.key(block)) or Pieces()
     identifiers = (part_id(block, pieces.parts + 1 + at) for at in range(pieces.allocations))
     return [TradeId(each) for each in identifiers if books.row(InstructionRow, each)]
-
-
-def nested_allocations_of(books: Books, block: TradeId) -> Iterator[TradeId]:
-    """Yield the allocations of a block, and then theirs. The caller sets a limit."""
-    blocks = [block]
-    for each in blocks:
-        allocations = allocations_of(books, each)
-        yield from allocations
-        blocks += allocations
 
 
 def may_allow_parts(books: Books, account: bytes) -> bool:

@@ -529,7 +529,13 @@ def unlist(books: Books, identifier: bytes, row: InstructionRow) -> None:
 
 
 def forget_trade_keys(branch: core.Branch, limit: int) -> None:
-    """Delete up to ``limit`` rows of the oldest trade date, if that is before the duplicate window."""
+    """Delete up to ``limit`` listings of the oldest trade date, and the oldest mark of an earlier trade date.
+
+    Each stays until its date is before the duplicate window.
+    """
     for oldest, _ in branch.scan(KeyedInstruction.table, KeyedInstruction.prefix(), limit=1):
         if int.from_bytes(oldest[1:5]) < horizon_day(Books(branch)):
             branch.delete_prefix(KeyedInstruction.table, oldest[:5], limit)
+    for mark, _ in branch.scan(MatchingUpgrade.table, MatchingUpgrade.prefix(), after=PRICE_UPGRADE_KEY, limit=1):
+        if mark < earlier_date_key(horizon_day(Books(branch))):
+            branch.delete(MatchingUpgrade.table, mark)

@@ -14,7 +14,7 @@ from collections.abc import Iterable, Sequence
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
-from p2pledger.market.features.settlement.legs.labels import has_agents_price, has_unclear_price
+from p2pledger.market.features.settlement.legs.labels import has_unclear_price
 from p2pledger.market.features.settlement.rows import (
     PRICE_UPGRADE_KEY,
     InstructionRow,
@@ -43,6 +43,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     unlist_by_terms,
 )
 from p2pledger.market.rule import BlockContext
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.fails import part_id
 
@@ -52,12 +53,9 @@ def at_any_cash(
 ) -> Iterable[tuple[bytes, KeyedInstruction]]:
     """Return the listings with an instruction's terms but any cash; none unless it may repeat an earlier trade.
 
-    On a trade date that lay ahead at the upgrade, it also needs a paying agent. The caller limits the search.
+    The caller limits the search.
     """
-    upgrade = books.row(MatchingUpgrade, PRICE_UPGRADE_KEY)
-    if upgrade is None or not may_have_earlier_trades(books, key.trade_day):
-        return ()
-    if key.trade_day >= upgrade.day and not has_agents_price(books, record.legs):
+    if not may_have_earlier_trades(books, key.trade_day):
         return ()
     return scan_any_cash(books, terms_key(books, key, record.row, record.legs), *classes)
 
@@ -82,6 +80,16 @@ def may_have_same_price(
         return False
     ours, theirs = terms_key(books, key, record.row, record.legs), terms_key(books, key, row, legs)
     return abs(ours.cash - theirs.cash) <= ours.tolerance + theirs.tolerance
+
+
+def may_have_been_listed_with_fees(books: Books, block: BlockContext, key: TradeKey, trade: bytes) -> bool:
+    """Return whether the cash under which a trade was first listed may differ from its price."""
+    row = books.row(InstructionRow, trade)
+    if not block.has(Gate.DEFINED_PRICE) or row is None or has_defined_price(books, row):
+        return False
+    add_search_work(block, row.leg_count * SEARCH_STEP_WORK)
+    legs = agreed_legs(books, trade, row) or legs_of(books, trade)
+    return has_unclear_price(books, row, legs) or former_terms_key(books, key, row, legs) is not None
 
 
 def mark_earlier_date(books: Books, trade_day: int) -> None:
