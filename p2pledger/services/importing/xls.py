@@ -32,6 +32,8 @@ SIGNATURE: Final = b"\xd0\xcf\x11\xe0"
 """The start of a compound file. An xlsx workbook with a password is one too."""
 _HINT: Final = ". Save it as xlsx without a password, or as CSV"
 _FIRST_CUSTOM_FORMAT: Final = 164
+_UNKNOWN_TO_XLRD: Final = "#GETTING_DATA"
+"""The one error value of MS-XLS, 2.5.10, for which xlrd has no text."""
 _FORMULA, _EOF, _CALC_MODE, _UNCALCED, _SAVE_RECALC, _SHEET, _RECALC_ID = 0x06, 0x0A, 0x0D, 0x5E, 0x5F, 0x85, 0x1C1
 """Record types."""
 
@@ -146,7 +148,7 @@ def _stored_row(sheet: Any, index: int, styles: Sequence[Style], faults: _Faults
         if kind == xlrd.XL_CELL_BOOLEAN:
             value = bool(stored)
         elif kind == xlrd.XL_CELL_ERROR:
-            value = xlrd.error_text_from_code[stored]
+            value = xlrd.error_text_from_code.get(stored, _UNKNOWN_TO_XLRD)
         is_partly_struck = any(
             _is_struck(sheet.book, font) for _, font in sheet.rich_text_runlist_map.get((index, at), ())
         )

@@ -74,7 +74,7 @@ def sheets(path: Path, *, reads_struck: bool = False) -> Iterator[Worksheet]:
     """Yield each sheet. Raises ValueError for a file that cannot be read."""
     require_openpyxl()
     from openpyxl.reader.excel import ExcelReader
-    from openpyxl.xml.constants import ARC_ROOT_RELS, ARC_STYLE, SHARED_STRINGS
+    from openpyxl.xml.constants import ARC_ROOT_RELS, ARC_STYLE, SHARED_STRINGS, STYLES_TYPE
 
     with ExitStack() as stack:
         with translate_errors("xlsx"):
@@ -88,8 +88,9 @@ def sheets(path: Path, *, reads_struck: bool = False) -> Iterator[Worksheet]:
             book = _Book(reader.archive, stack.enter_context(closing(_SharedStrings())), {}, {})
             if part := reader.package.find(SHARED_STRINGS):
                 book.strings.load(stack.enter_context(book.archive.open(part.PartName[1:])))
-            if ARC_STYLE in book.archive.namelist():
-                source = stack.enter_context(book.archive.open(ARC_STYLE))
+            declared = [each.PartName[1:] for each in reader.package.findall(STYLES_TYPE)]  # A part may have any name.
+            if name := next((each for each in (*declared, ARC_STYLE) if each in reader.valid_files), None):
+                source = stack.enter_context(book.archive.open(name))
                 book.styles.update(enumerate(_styles(source, reader.wb.epoch, reads_struck=reads_struck)))
             source = stack.enter_context(book.archive.open(reader.parser.workbook_part_name))
             for element in _elements(source, "calcPr"):  # openpyxl would add defaults of its own.

@@ -17,6 +17,8 @@ from tests.services.importing.files import problems, read, with_part
 HEADER = ["Trade ID", "Trade Date", "Settlement Date", "Seller", "Buyer", "ISIN", "Qty", "Net Amount (EUR)"]
 ROW = ["K-7", date(2026, 3, 2), date(2026, 3, 4), "Föhre", "青桐证券", "XS9900000019", 40, 3999.6]
 STRUCK = xlwt.easyfont("struck_out on")
+GETTING_DATA = xlwt.Cell.ErrorCell(2, 6, 15, "#N/A!")
+GETTING_DATA.number = 0x2B  # xlwt does not know this error.
 
 
 def line(cells, separator=","):
@@ -52,6 +54,13 @@ def xlsx(path):
         book.active[f"XFD{number}"].font = Font(bold=True)
     book.save(path)
     return path
+
+
+def test_the_styles_may_be_in_a_part_of_any_name(tmp_path, expected):
+    with zipfile.ZipFile(xlsx(tmp_path / "a.xlsx")) as source, zipfile.ZipFile(tmp_path / "b.xlsx", "w") as target:
+        for name in source.namelist():
+            target.writestr(name.replace("styles.", "styles2."), source.read(name).replace(b"styles.", b"styles2."))
+    assert list(read_rows(tmp_path / "b.xlsx")) == expected
 
 
 def test_formatted_empty_columns_are_not_part_of_the_table(tmp_path, expected):
@@ -101,6 +110,7 @@ def test_xls_is_read_like_csv(tmp_path, expected, is_1904, capfd):
         (lambda sheet: sheet.write(2, 7, 3999.6, xlwt.easyxf("font: struck_out on")), "struck through"),
         (lambda sheet: sheet.write_rich_text(2, 0, ["K-", ("7", STRUCK), "8"]), "in part"),
         (lambda sheet: sheet.row(2).set_cell_error(6, "#DIV/0!"), "#DIV/0!"),
+        (lambda sheet: sheet.row(2).insert_cell(6, GETTING_DATA), "#GETTING_DATA"),
         (lambda sheet: sheet.write(2, 6, True), "TRUE"),
         (lambda sheet: sheet.write(2, 7, xlwt.Formula("G3*99.99")), "without a stored result"),
         (lambda sheet: sheet.merge(1, 2, 3, 3), "merged"),
