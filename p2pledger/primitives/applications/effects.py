@@ -58,6 +58,29 @@ _EFFECTS: Final = (
         _pydantic_types("FutureDate FutureDatetime PastDate PastDatetime"),
     ),
     Effect(
+        "reads its machine's time zones",
+        "their rules differ between validators, and change with updates of the system",
+        "Use datetime.timezone with an offset, or pytz, whose version fixes its rules",
+        "dateutil.tz.gettz zoneinfo",
+    ),
+    Effect(
+        "computes in its machine's C library",
+        "the last digit differs between libraries and processors",
+        "Use Decimal, or only sqrt, exp, log, log2, log10 and pow",
+        "cmath math.acos math.acosh math.asin math.asinh math.atan math.atan2 math.atanh math.cbrt math.cos math.cosh "
+        "math.erf math.erfc math.exp2 math.expm1 math.gamma math.lgamma math.log1p math.sin math.sinh math.tan "
+        "math.tanh statistics.NormalDist statistics.geometric_mean statistics.kde statistics.kde_random",
+    ),
+    Effect(
+        "compresses data",
+        "the bytes differ between libraries and their versions",
+        "Let the caller compress it. Decompression is allowed",
+        "gzip.GzipFile gzip.compress lzma.LZMACompressor lzma.LZMAFile lzma.compress zlib.compress zlib.compressobj "
+        "compression.gzip.GzipFile compression.gzip.compress compression.lzma.LZMACompressor "
+        "compression.lzma.LZMAFile compression.lzma.compress compression.zlib.compress compression.zlib.compressobj "
+        "compression.zstd.ZstdCompressor compression.zstd.ZstdFile compression.zstd.compress",
+    ),
+    Effect(
         "changes a setting of the whole process",
         "the setting would outlive the call and the version, but not a restart",
         "Use the context of decimal.getcontext, or a calendar.Calendar of your own. Warnings are always ignored",

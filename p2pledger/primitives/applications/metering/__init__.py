@@ -8,6 +8,7 @@
     sizes.py        the steps for reading or copying a value
     sets.py         sets that have one order in every process
     addresses.py    refuses a text that shows an address in memory
+    floats.py       powers and logarithms that are equal on every machine
     precision.py    limits the precision of decimal contexts
     time_formats.py refuses the directives of ``strftime`` that depend on the machine
     models.py       finds the pydantic models that have a set, or a pattern of unlimited time

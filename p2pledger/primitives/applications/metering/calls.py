@@ -22,6 +22,7 @@ from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, Wr
 from typing import Any, Final, SupportsAbs
 
 from p2pledger.primitives.applications.metering.addresses import require_no_address
+from p2pledger.primitives.applications.metering.floats import PORTABLE_RESULTS
 from p2pledger.primitives.applications.metering.meter import LOADING, LimitExceeded, Meter, active_meter, state_error
 from p2pledger.primitives.applications.metering.patterns import charge_pattern, compiling_steps
 from p2pledger.primitives.applications.metering.precision import require_precision_of_call
@@ -131,7 +132,7 @@ _CALLBACK_KEYWORDS: Final = {
 }
 """Any other function may keep such an argument as a value, as ``dict`` does."""
 _TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field PrivateAttr")
-_NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES} | _names(
+_NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES, *PORTABLE_RESULTS} | _names(
     builtins="frozenset set", functools="cmp_to_key partial", operator="methodcaller"
 )
 _READS_CLOCK: Final = "differs between validators: use ctx.time_ms"
@@ -147,6 +148,11 @@ _UNREPEATABLE: Final = {
         _names(posix="getrandom urandom", uuid="getnode uuid1 uuid4 uuid6 uuid7")
         | _names(secrets="randbelow token_bytes token_hex token_urlsafe"),
         "differs between validators: count in ctx.store, or let the caller give the value",
+    ),
+    **dict.fromkeys(
+        "betavariate binomialvariate expovariate gammavariate gauss lognormvariate normalvariate paretovariate "  # noqa: SIM905
+        "vonmisesvariate weibullvariate".split(),
+        "depends on the validator's C library and processor: compute it from random() and math.log",
     ),
 }
 _TIME_POSITIONS: Final = {"time.asctime": 0, "time.gmtime": 0, "time.strftime": 1}
@@ -325,6 +331,8 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
     result = function(*arguments, **options)
     if function is operator.methodcaller:  # In a class, a bare partial would get ``self``.
         return staticmethod(functools.partial(_call_method, arguments[0], tuple(arguments[1:]), options))
+    if make_portable := PORTABLE_RESULTS.get(name):
+        return make_portable(result, *arguments, **options)
     if name in _FORMATTING:
         require_no_address(result, receiver, arguments, options)
     if name in _UNBOUNDED or (name == "builtins.iter" and len(arguments) == 2):

@@ -12,6 +12,7 @@ from typing import Any, Final
 from p2pledger.primitives.applications.metering import prices
 from p2pledger.primitives.applications.metering.addresses import require_no_address
 from p2pledger.primitives.applications.metering.calls import guard_call, require_writable, uncounted
+from p2pledger.primitives.applications.metering.floats import portable_power
 from p2pledger.primitives.applications.metering.meter import active_meter, state_error
 from p2pledger.primitives.applications.metering.precision import LimitedPrecision
 from p2pledger.primitives.applications.metering.sets import public_type, with_order
@@ -132,6 +133,8 @@ def _guard_operator(name: str, price: Callable[[Any, Any], int]) -> Callable[[An
         result = operation(left, right)
         if name == "mod":
             require_no_address(result, left, right)
+        elif name == "pow":
+            result = portable_power(result, left, right)
         return with_order(result)
 
     return apply

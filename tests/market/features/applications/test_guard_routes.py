@@ -199,7 +199,7 @@ def test_a_copy_of_a_global_context_has_no_flags_of_earlier_calls(run, body):
         ("FILES = {'a': io.TextIOWrapper(io.BytesIO())}", "FILES holds a TextIOWrapper"),
         ("write = io.BytesIO().write", "write holds a BytesIO"),
         ("def report(out=io.StringIO()): pass", "report holds a StringIO"),
-        ("PACKER = zlib.compressobj()", "PACKER holds a Compress"),
+        ("UNPACKER = zlib.decompressobj()", "UNPACKER holds a Decompress"),
         ("DECODER = codecs.getincrementaldecoder('utf-8')()", "DECODER holds"),
         ("ORDER = graphlib.TopologicalSorter()", "ORDER holds"),
     ],

@@ -10,16 +10,9 @@ import pytest
 from p2pledger import InvalidInput, Refused
 from p2pledger.engine.directory.applications import read_application
 from p2pledger.primitives.applications.metering import calls, prices
-from p2pledger.validation import Sandbox
 from tests.market.features.applications import transcript
+from tests.market.features.applications.expressions import CLASS, start
 from tests.market.features.applications.files import write
-
-CLASS = "\nclass App(Application):\n    @transaction\n    def run(self, ctx: Context):\n        return {}\n"
-
-
-def start(tmp_path, head, value, **options):
-    application = write(tmp_path / "a.py", head + CLASS.format(value))
-    return Sandbox(["alice"], application=application, check_determinism=False, **options)
 
 
 @pytest.mark.slow

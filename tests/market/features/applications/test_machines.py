@@ -1,0 +1,80 @@
+"""A metered call has one result, whatever the processor, the C library and the data of the system."""
+
+import math
+
+import pytest
+
+from p2pledger import InvalidInput, Refused
+from tests.market.features.applications.expressions import start
+
+HEAD = "import functools, math, operator, random, zlib\nfrom fractions import Fraction\n"
+BASE, EXPONENT = 1.020400675859989, 6.120202757996701
+POWER = 1.1315628801498443
+NEAREST = {
+    "math.exp(0.4402512334277048)": 1.553097359474238,
+    "math.log(0.7111917696952796)": -0.3408131672688638,
+    "math.log(0.7111917696952796, math.e)": -0.3408131672688638,
+    "math.log2(0.8650003151916487)": -0.20922743644395891,
+    "math.log10(0.9085932890248689)": -0.04163047525882523,
+    f"{BASE} ** {EXPONENT}": POWER,
+    f"Fraction({BASE}) ** Fraction({EXPONENT})": POWER,
+    f"pow(base={BASE}, exp={EXPONENT})": POWER,
+    f"math.pow({BASE}, {EXPONENT})": POWER,
+    f"functools.reduce(operator.ipow, [{BASE}, {EXPONENT}])": POWER,
+}
+"""The nearest floats, by ``bc -l``. With fused multiply-add, glibc 2.36 gives a neighbour of each."""
+
+
+def test_powers_and_logarithms_are_the_nearest_floats_in_a_call_and_while_loading(tmp_path):
+    values = f"[{', '.join(NEAREST)}]"
+    sandbox = start(tmp_path, f"{HEAD}LOADED = {values}", f"[repr({values}), repr(LOADED)]")
+    assert sandbox.call("run", by="alice").value == [repr([*NEAREST.values()])] * 2
+
+
+def test_exact_and_special_results_stay(tmp_path):
+    values = (
+        "[2 ** 10, 2 ** -2, 9 ** 0.5, (-2.0) ** 3, 0.0 ** 0, (-0.0) ** 3, 0.5 ** 1e308, math.inf ** -1, 1 ** math.nan, "
+        "pow(3, 4, 5), math.pow(2, 3), math.exp(0), math.exp(-math.inf), math.log(1), math.log(8, 2), "
+        "math.log2(2 ** 2_000), math.log10(1_000), math.sqrt(2), math.log(math.inf)]"
+    )
+    assert start(tmp_path, HEAD, f"repr({values})").call("run", by="alice").value == repr(eval(values, {"math": math}))
+
+
+def test_a_class_keeps_its_own_power(tmp_path):
+    head = "class Level(float):\n    def __pow__(self, other): return 7.0"
+    assert start(tmp_path, head, "int(Level(2) ** 2)").call("run", by="alice").value == 7
+
+
+@pytest.mark.parametrize(
+    ("value", "why"),
+    [
+        ("(-8) ** (1 / 3)", "a complex power"),
+        ("random.Random(1).gauss()", "C library and processor"),
+        ("getattr(math, 'sin')(1)", "C library"),
+        ("math.log(0)", "ValueError"),
+        ("[1.5 ** each for each in range(1, 201)]", "steps"),
+    ],
+)
+def test_a_call_is_refused(tmp_path, value, why):
+    with pytest.raises(Refused, match=why):
+        start(tmp_path, HEAD, value).call("run", by="alice")
+
+
+@pytest.mark.parametrize(
+    ("head", "value", "why"),
+    [
+        ("from zoneinfo import ZoneInfo", "ZoneInfo('UTC').key", "time zones, with zoneinfo.ZoneInfo"),
+        ("import math", "int(math.erf(1))", "C library, with math.erf"),
+        ("import zlib", "zlib.compress(b'a')", "compresses data, with zlib.compress"),
+        ("from compression import zstd", "zstd.compress(b'a')", "compresses data"),
+    ],
+)
+def test_the_source_is_refused(tmp_path, head, value, why):
+    with pytest.raises(InvalidInput, match=why):
+        start(tmp_path, head, value)
+
+
+def test_a_version_of_rules_9_keeps_the_functions_of_its_machine(tmp_path):
+    value = f"[repr({BASE} ** {EXPONENT}), repr(math.sin(1)), zlib.decompress(zlib.compress(b'a'))]"
+    expected = [repr(BASE**EXPONENT), repr(math.sin(1)), b"a"]
+    assert start(tmp_path, HEAD, value, rules=9).call("run", by="alice").value == expected
