@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from contextlib import closing
 from http.client import HTTPConnection
 from itertools import islice
 from urllib.parse import quote, urlsplit
@@ -151,6 +152,16 @@ def read_stream(web, path, count, **headers):
         return [json.loads(line.removeprefix(b"data: "))["number"] for line in islice(lines, count)]
     finally:
         connection.close()
+
+
+def test_a_resumed_stream_repeats_its_identifier_even_without_news(cluster, web):
+    web.reach(cluster.ledger("alice").call("burst", by="alice", count=1).outcome.height)
+    with sync.connect(cluster.directory) as operator:
+        last = operator.application().last_event
+    headers = {**bearer(web, cluster.consortium.node_keys["node-1"]), "Last-Event-ID": str(last)}
+    with closing(HTTPConnection(urlsplit(web.address).netloc, timeout=60)) as connection:
+        connection.request("GET", "/api/v1/application/live", headers=headers)
+        assert list(islice(connection.getresponse(), 3))[2] == b"id: %d\n" % last
 
 
 def test_a_consumer_beyond_the_window_misses_no_event(cluster, web, run):

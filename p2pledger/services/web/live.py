@@ -214,6 +214,7 @@ class Live:
 
         await self.mark()  # It finds out whether the rights in the index are current.
         first, position = await read_page(None if start == "now" else int(start))
+        first = first or f"id: {position}\n\n"  # By the standard, a reader forgets its identifier in a new stream.
         return _Stream(partial(self._follow, read_page, first, position), self._place(client))
 
     @contextmanager
