@@ -69,6 +69,16 @@ def encode_big_integer(number: int) -> bytes:
     return number.to_bytes((number.bit_length() + 7) // 8, "big")
 
 
+def split_excess(total: int) -> tuple[int, bytes]:
+    """Return as much of a number as a 64-bit field holds, and the excess in big-endian bytes."""
+    return min(total, U64_MAX), encode_big_integer(max(0, total - U64_MAX))
+
+
+def join_excess(field: int, excess: bytes) -> int:
+    """Return the number that ``split_excess`` has split."""
+    return field + int.from_bytes(excess, "big")
+
+
 class Fields:
     """Reads the fields of one decoded array in order, each with its type and width.
 

@@ -13,8 +13,9 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, calendar_key, require_calendar
 from p2pledger.market.conditions.membership import acting_for
 from p2pledger.market.holdings.buckets import Spot
+from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.codec import join_excess, split_excess
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import Eligible
@@ -105,15 +106,19 @@ class WrittenOff(PartRow):
     kind: ClassVar[int] = 13
 
     amount: int
+    excess: Annotated[bytes, since(10)] = b""
+    """The part of the amount beyond 64 bits (``split_excess``)."""
 
 
 def written_off(books: Books, obligation: bytes) -> int:
     row = books.row(WrittenOff, WrittenOff.key(obligation))
-    return 0 if row is None else row.amount
+    return 0 if row is None else join_excess(row.amount, row.excess)
 
 
-def note_write_off(books: Books, obligation: bytes, amount: int) -> None:
-    books.put(WrittenOff, WrittenOff.key(obligation), WrittenOff(min(written_off(books, obligation) + amount, U64_MAX)))
+def note_write_off(books: Books, block: BlockContext, obligation: bytes, amount: int) -> None:
+    total, excess = split_excess(written_off(books, obligation) + amount)
+    row = WrittenOff(total, excess if block.has(Gate.EXACT_CLEARING_DEBTS) else b"")
+    books.put(WrittenOff, WrittenOff.key(obligation), row)
 
 
 def default_id(market: MarketRow, account: bytes) -> bytes:

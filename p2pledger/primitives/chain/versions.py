@@ -271,6 +271,7 @@ class Gate(Enum):
     )
     RESERVED_PERMISSION_NAMES = 10, "A new permission cannot be named like the status of an instruction."
     ARREARS_IN_AGREED_UNITS = 10, "No corporate action changes a forward seller's penalty or a lender's missed tranche."
+    EXACT_CLEARING_DEBTS = 10, "The claims on a clearing member are exact, also if their sums exceed 64 bits."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -126,6 +126,8 @@ class LossLine:
     ``recovered`` came from cover or was collected since, and ``loss`` is ``claim`` less ``recovered``.
 
     A counterparty that gained by the close-out has no claim, and ``owes`` the unpaid part of the gain.
+
+    An amount of 2^64 - 1 stands for that or more. The member's obligations have the exact open amounts.
     """
 
     creditor: bytes

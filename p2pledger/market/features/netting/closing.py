@@ -246,7 +246,7 @@ def _cover(cycle: Cycle) -> None:
     for creditor, part in claims.items():
         net = cycle.net(market.money + creditor)
         cycle.put_net(market.money + creditor, replace(net, covered=net.covered + part))
-        add_debt(books, market, debtor, creditor, part)
+        add_debt(books, block, market, debtor, creditor, part)
     cycle.cost += len(credits) + share_cover(books, block, market, debtor, claims, Prices.at(books, block, market))
     if block.has(Gate.CLEARING_DEBTS_STAY):
         for creditor, balance in before.items():

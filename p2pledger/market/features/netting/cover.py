@@ -6,7 +6,7 @@ old and without a haircut: a close cannot wait for a publisher.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import partial
@@ -31,7 +31,7 @@ from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.codec import U64_MAX, join_excess, split_excess
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import Eligible
@@ -40,8 +40,8 @@ from p2pledger.primitives.text.rates import NO_RATE
 
 
 @dataclass(frozen=True, slots=True)
-class Debt(PartRow):
-    """The balance between a member that failed to perform and one creditor, keyed by market, member and creditor.
+class DebtSums:
+    """The balance between a member that failed to perform and one creditor, as sums over the member's whole life.
 
     Amounts are in the market's money. ``owed`` is the creditor's claim, ``owes`` its debt in return, and ``recovered``
     its receipts from the cover. ``unsecured`` is the part of ``owed`` that arose after a regulatory order had reached
@@ -49,15 +49,12 @@ class Debt(PartRow):
     (``debts.py``).
     """
 
-    table: ClassVar[Table] = Table.NETTING
-    kind: ClassVar[int] = 9
-
     owed: int = 0
     owes: int = 0
     recovered: int = 0
     unsecured: int = 0
-    carried: Annotated[int, since(5)] = 0
-    carried_gain: Annotated[int, since(5)] = 0
+    carried: int = 0
+    carried_gain: int = 0
 
     @property
     def balance(self) -> int:
@@ -70,6 +67,28 @@ class Debt(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
+class Debt(PartRow):
+    """The stored ``DebtSums``, keyed by market, member and creditor."""
+
+    table: ClassVar[Table] = Table.NETTING
+    kind: ClassVar[int] = 9
+
+    owed: int = 0
+    owes: int = 0
+    recovered: int = 0
+    unsecured: int = 0
+    carried: Annotated[int, since(5)] = 0
+    carried_gain: Annotated[int, since(5)] = 0
+    excesses: Annotated[tuple[bytes, ...], since(10)] = ()
+    """The part of each of the six sums beyond 64 bits (``split_excess``). Empty if they all fit."""
+
+    @property
+    def sums(self) -> DebtSums:
+        fields = (self.owed, self.owes, self.recovered, self.unsecured, self.carried, self.carried_gain)
+        return DebtSums(*(map(join_excess, fields, self.excesses, strict=True) if self.excesses else fields))
+
+
+@dataclass(frozen=True, slots=True)
 class CoverOutturn(PartRow):
     """Marks an asset that a reorganisation has put into a market's cover. Members cannot post more of it."""
 
@@ -79,12 +98,33 @@ class CoverOutturn(PartRow):
     haircut: int
 
 
-def debt_of(books: Books, market: MarketRow, debtor: bytes, creditor: bytes) -> Debt:
-    return books.row(Debt, Debt.key(market.id, debtor, creditor)) or Debt()
+def debt_of(books: Books, market: MarketRow, debtor: bytes, creditor: bytes) -> DebtSums:
+    row = books.row(Debt, Debt.key(market.id, debtor, creditor))
+    return DebtSums() if row is None else row.sums
+
+
+def claims_on(books: Books, market: MarketRow, debtor: bytes, after: bytes = b"") -> Iterator[tuple[bytes, DebtSums]]:
+    """Yield (creditor, sums) for each creditor of a member, in account order."""
+    start = Debt.key(market.id, debtor, after) if after else None
+    for key, row in books.rows(Debt, Debt.prefix(market.id, debtor), start):
+        yield key[49:], row.sums
+
+
+def put_debt(
+    books: Books, block: BlockContext, market: MarketRow, debtor: bytes, creditor: bytes, sums: DebtSums
+) -> None:
+    """Store a creditor's sums. Before rules version 10, each stops at 2^64 - 1."""
+    totals = (sums.owed, sums.owes, sums.recovered, sums.unsecured, sums.carried, sums.carried_gain)
+    fields, excesses = zip(*map(split_excess, totals), strict=True)
+    row = Debt(*fields)
+    if any(excesses) and block.has(Gate.EXACT_CLEARING_DEBTS):
+        row = replace(row, excesses=excesses)
+    books.put(Debt, Debt.key(market.id, debtor, creditor), row)
 
 
 def add_debt(
     books: Books,
+    block: BlockContext,
     market: MarketRow,
     debtor: bytes,
     creditor: bytes,
@@ -94,11 +134,15 @@ def add_debt(
     is_secured: bool = True,
 ) -> None:
     """Add to a creditor's claim on a member. ``owed`` is negative if the creditor owes."""
-    key = Debt.key(market.id, debtor, creditor)
-    row = books.row(Debt, key) or Debt()
-    unsecured = row.unsecured + (0 if is_secured else max(0, owed))
-    sums = (row.owed + max(0, owed), row.owes + max(0, -owed), row.recovered + recovered, unsecured)
-    books.put(Debt, key, Debt(*[min(each, U64_MAX) for each in (*sums, row.carried, row.carried_gain)]))
+    before = debt_of(books, market, debtor, creditor)
+    after = replace(
+        before,
+        owed=before.owed + max(0, owed),
+        owes=before.owes + max(0, -owed),
+        recovered=before.recovered + recovered,
+        unsecured=before.unsecured + (0 if is_secured else max(0, owed)),
+    )
+    put_debt(books, block, market, debtor, creditor, after)
 
 
 def haircuts_of(books: Books, market: MarketRow) -> dict[bytes, int]:
@@ -287,7 +331,7 @@ def share_cover(
                 move(books, block, passed)
                 worth = min(left[creditor], int(part * price))
                 left[creditor] -= worth
-                add_debt(books, market, debtor, creditor, 0, worth)
+                add_debt(books, block, market, debtor, creditor, 0, worth)
             creditors = [creditor for creditor in creditors if left[creditor] and creditor not in barred]
             units = amount_in(books, asset, debtor, market.cover_spot)
             if not barred or not creditors:

@@ -9,10 +9,9 @@ from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.markets import MarketRow, default_id, written_off
-from p2pledger.market.features.netting.cover import Debt, debt_of
+from p2pledger.market.features.netting.cover import claims_on, debt_of, put_debt
 from p2pledger.market.features.obligations.rows import DebtCause, obligation, obligation_id, owe, reduce
 from p2pledger.market.rule import BlockContext
-from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 
 
@@ -44,26 +43,26 @@ def collected(books: Books, market: MarketRow, member: bytes, creditor: bytes) -
 
 
 def has_unpaid_claims(books: Books, market: MarketRow, member: bytes) -> bool:
-    debts = books.rows(Debt, Debt.prefix(market.id, member))
-    return any(debt.carried and open_claim(books, market, member, key[49:]) for key, debt in debts)
+    debts = claims_on(books, market, member)
+    return any(debt.carried and open_claim(books, market, member, creditor) for creditor, debt in debts)
 
 
 def carry(books: Books, block: BlockContext, market: MarketRow, member: bytes, creditor: bytes, amount: int) -> None:
     """Turn part of a recorded claim into an obligation. A negative amount is a gain, which the creditor owes."""
-    key, debt = Debt.key(market.id, member, creditor), debt_of(books, market, member, creditor)
+    debt = debt_of(books, market, member, creditor)
     if amount > 0:
-        books.put(Debt, key, replace(debt, carried=min(debt.carried + amount, U64_MAX)))
+        put_debt(books, block, market, member, creditor, replace(debt, carried=debt.carried + amount))
         owe(books, block, member, creditor, market.money, amount, DebtCause.CLEARING, market.cover_spot.reference)
     elif amount < 0:
-        books.put(Debt, key, replace(debt, carried_gain=min(debt.carried_gain - amount, U64_MAX)))
+        put_debt(books, block, market, member, creditor, replace(debt, carried_gain=debt.carried_gain - amount))
         owe(books, block, creditor, member, market.money, -amount, DebtCause.CLEARING, default_id(market, member))
 
 
-def recall_claims(books: Books, market: MarketRow, member: bytes) -> None:
+def recall_claims(books: Books, block: BlockContext, market: MarketRow, member: bytes) -> None:
     """Turn a member's open obligations back into claims, so that its cover can pay them when it defaults."""
-    for key, debt in list(books.rows(Debt, Debt.prefix(market.id, member))):
-        identifier = _claim_id(market, member, key[49:])
+    for creditor, debt in list(claims_on(books, market, member)):
+        identifier = _claim_id(market, member, creditor)
         if (row := obligation(books, identifier)) is not None:
             amount = min(row.amount, debt.carried)
             reduce(books, identifier, row, amount)
-            books.put(Debt, key, replace(debt, carried=debt.carried - amount))
+            put_debt(books, block, market, member, creditor, replace(debt, carried=debt.carried - amount))

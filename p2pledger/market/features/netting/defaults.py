@@ -25,13 +25,14 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import calendar_key, require_calendar
 from p2pledger.market.conditions.markets import DEFAULT_KIND, MarketRow, default_id, has_defaulted, member_of
 from p2pledger.market.features.netting.cover import (
-    Debt,
     Prices,
     ValidPrices,
     add_debt,
+    claims_on,
     debt_of,
     end_membership,
     order_on_cover,
+    put_debt,
     share_cover,
 )
 from p2pledger.market.features.netting.cycles import piece_of
@@ -63,7 +64,6 @@ from p2pledger.market.features.settlement.timing.outages import running_days_aft
 from p2pledger.market.holdings.due import Due, DueKind
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.schema.schemas import since
 
@@ -162,7 +162,7 @@ def close_out(
             if (cost := replacement_cost(books, prices, trade, debtor)) is None:
                 return False  # It stays open until it settles or has a price.
             if borne := release_side(books, block, market, debtor, trade.identifier, cost):
-                add_debt(books, market, debtor, market.central_counterparty, -borne)
+                add_debt(books, block, market, debtor, market.central_counterparty, -borne)
         is_priced = _note_claims(books, block, market, trade, debtor, prices)
     terminate(books, block, trade.identifier, trade.row, Processing.CANCELLED, IsoReason.CANS, CLOSED_OUT)
     default = replace(default, closed_out=default.closed_out + 1, unpriced=default.unpriced + (not is_priced))
@@ -219,7 +219,8 @@ def _note_claims(
 
     def note(failed: bytes, creditor: bytes, owed: int) -> None:
         order = order_on_cover(books, block, market, failed)
-        add_debt(books, market, failed, creditor, owed, is_secured=order is None or trade.row.entry.height < order[0])
+        is_secured = order is None or trade.row.entry.height < order[0]
+        add_debt(books, block, market, failed, creditor, owed, is_secured=is_secured)
 
     for other, owed in worth.items():
         if other == market.central_counterparty or member_of(books, market, other):
@@ -249,9 +250,8 @@ def advance_default(books: Books, block: BlockContext, market: MarketRow, identi
         return cost
     debts_stay = block.has(Gate.CLEARING_DEBTS_STAY)
     if debts_stay:
-        recall_claims(books, market, row.account)
-    debts = books.rows(Debt, Debt.prefix(market.id, row.account))
-    claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
+        recall_claims(books, block, market, row.account)
+    claims = {creditor: max(0, debt.loss - debt.unsecured) for creditor, debt in claims_on(books, market, row.account)}
     prices = Prices(books, market, row.declared.time_ms, block.rules_version)
     cost += share_cover(books, block, market, row.account, claims, prices)
     if block.has(Gate.CLOSE_OUT_VALUES) and not has_sides(books, market, row.account):
@@ -276,13 +276,13 @@ def pay_next_penalties(books: Books, block: BlockContext, market: MarketRow, ide
 def _carry_balances(books: Books, block: BlockContext, market: MarketRow, account: bytes) -> bool:
     """Turn the balances of a close-out into obligations. Return whether the rest of the cover still secures a debt."""
     is_owing = has_sides(books, market, account)
-    for key, debt in list(books.rows(Debt, Debt.prefix(market.id, account))):
-        other = key[49:]
+    for other, debt in list(claims_on(books, market, account)):
         is_owing |= debt.balance > debt.unsecured
         if debt.balance < 0 and _is_in_default(books, market, other):
             # The gain is a claim on the other's cover. A close-out begun under earlier rules has recorded some of it.
-            add_debt(books, market, other, account, max(0, -debt.balance - debt_of(books, market, other, account).loss))
-            books.put(Debt, key, replace(debt, carried_gain=min(debt.carried_gain - debt.balance, U64_MAX)))
+            unrecorded = max(0, -debt.balance - debt_of(books, market, other, account).loss)
+            add_debt(books, block, market, other, account, unrecorded)
+            put_debt(books, block, market, account, other, replace(debt, carried_gain=debt.carried_gain - debt.balance))
         elif debt.balance > 0 or not has_defaulted(books, market, other):
             carry(books, block, market, account, other, debt.balance)
     return is_owing

@@ -186,7 +186,7 @@ def _claim(
     books: Books, block: BlockContext, market: MarketRow, debtor: bytes, creditor: bytes, amount: int, prices: Prices
 ) -> None:
     """Make an amount an obligation, or a gain if it is negative. The cover of a closed-out member pays first."""
-    add_debt(books, market, debtor, creditor, amount)
+    add_debt(books, block, market, debtor, creditor, amount)
     before = debt_of(books, market, debtor, creditor).recovered
     if _is_closed_out(books, market, debtor) and amount > 0 and order_on_cover(books, block, market, debtor) is None:
         share_cover(books, block, market, debtor, {creditor: amount}, prices)

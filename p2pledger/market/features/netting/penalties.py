@@ -67,7 +67,7 @@ def pay_penalties_from_cover(
     paid = Counter({each: debt_of(books, market, account, each).recovered - before[each] for each in claims})
     for creditor, amount in paid.items():
         if amount:
-            add_debt(books, market, account, creditor, amount)
+            add_debt(books, block, market, account, creditor, amount)
     for key, debt, penalty in unpaid:
         if amount := min(paid[penalty.creditor], penalty.amount - penalty.paid):
             paid[penalty.creditor] -= amount

@@ -76,7 +76,7 @@ def _release_cancelled(books: Books, block: BlockContext, change: Change, key: b
             cost = replacement_cost(books, prices, side, account)
         cost = row.cost if cost is None else cost
         if cost := cost - release_side(books, block, market, account, key[49:], cost):
-            add_debt(books, market, account, market.central_counterparty, cost)
+            add_debt(books, block, market, account, market.central_counterparty, cost)
             carry(books, block, market, account, market.central_counterparty, cost)
 
 

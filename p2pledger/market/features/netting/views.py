@@ -24,7 +24,7 @@ from p2pledger.market.conditions.markets import (
 )
 from p2pledger.market.conditions.quotes import price_name
 from p2pledger.market.features.netting.admission import enter, is_nettable
-from p2pledger.market.features.netting.cover import Debt, Prices
+from p2pledger.market.features.netting.cover import DebtSums, Prices, claims_on
 from p2pledger.market.features.netting.cycles import Cycle, CycleRow, Entry, Net, Phase, cycle_id
 from p2pledger.market.features.netting.debts import collected, open_gain
 from p2pledger.market.features.netting.defaults import DefaultRow, waiting_trade, waits_until_ms
@@ -263,7 +263,7 @@ def _legs(read: Reading, fields: Fields, accounts: set[bytes]) -> CycleLegs:
     return CycleLegs(market.name, line, tuple(lines), b"")
 
 
-def _loss_line(books: Books, market: MarketRow, member: bytes, creditor: bytes, debt: Debt) -> LossLine:
+def _loss_line(books: Books, market: MarketRow, member: bytes, creditor: bytes, debt: DebtSums) -> LossLine:
     net = debt.owed - debt.owes + debt.carried_gain
     recovered = debt.recovered + collected(books, market, member, creditor)
     owes = max(0, -net) + open_gain(books, market, member, creditor)
@@ -287,11 +287,10 @@ def _loss_lines(read: Reading, market: MarketRow, member: bytes, after: bytes) -
     books, has_lines = read.books, False
     read.require_account(member)
     reads_all = read.scope.may_read_any((member, operator_of(books, market)))
-    start = Debt.key(market.id, member, after) if after else None
-    for key, debt in books.rows(Debt, Debt.prefix(market.id, member), start):
-        if reads_all or read.scope.may_read(key[49:]):
+    for creditor, debt in claims_on(books, market, member, after):
+        if reads_all or read.scope.may_read(creditor):
             has_lines = True
-            yield _loss_line(books, market, member, key[49:], debt)
+            yield _loss_line(books, market, member, creditor, debt)
     if not reads_all and not has_lines:
         raise read.scope.refusal(f"the debts of {read.called(member)}")
 

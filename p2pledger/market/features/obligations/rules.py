@@ -144,7 +144,7 @@ class WriteOffObligationRule:
         reduce(books, operation.obligation, claim_income(books, block, operation.obligation, row), amount)
         release_retained(books, block, row)
         if row.cause is DebtCause.CLEARING:
-            note_write_off(books, operation.obligation, amount)
+            note_write_off(books, block, operation.obligation, amount)
         elif row.cause is DebtCause.HELD:
             release_held(books, block, operation.obligation, row, amount)
 

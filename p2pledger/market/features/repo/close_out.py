@@ -49,7 +49,6 @@ from p2pledger.market.features.repo.rows import (
     put_debt,
     put_repo,
     require_agreement,
-    split,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -61,7 +60,7 @@ from p2pledger.market.rule import (
     require_asset,
 )
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.codec import U64_MAX, split_excess
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
@@ -119,7 +118,7 @@ class CloseOutReposRule:
             if prices.rate_of_debt(debt.money):
                 put_debt(books, debt, 0)
         queued_ms = require_agreement(books, identifier).next_ms
-        low, excess = split(net_sum)
+        low, excess = split_excess(net_sum)
         put_agreement(
             books, AgreementRow(row.terms, next_ms=queued_ms, net_payer=debtor, net_sum=low, excess=excess), 0
         )

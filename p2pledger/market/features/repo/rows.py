@@ -26,7 +26,7 @@ from p2pledger.market.rule import (
     Refused,
 )
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from p2pledger.primitives.codec import U64_MAX, encode_big_integer
+from p2pledger.primitives.codec import U64_MAX, join_excess, split_excess
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import Eligible
@@ -47,15 +47,6 @@ MAX_OPEN: Final = 256
 """The limit on open repos under one agreement. A valuation and a close-out read all of them at once."""
 _MIN_OPEN_TO_WAIT: Final = 16
 _WAIT_PER_REPO_MS: Final = 1_000
-
-
-def split(total: int) -> tuple[int, bytes]:
-    """Return as much of a number as a 64-bit field holds, and the excess in big-endian bytes."""
-    return min(total, U64_MAX), encode_big_integer(max(0, total - U64_MAX))
-
-
-def _joined(field: int, excess: bytes) -> int:
-    return field + int.from_bytes(excess, "big")
 
 
 class RepoStatus(IntEnum):
@@ -118,7 +109,7 @@ class AgreementRow(PartRow):
     net_payer: bytes = b""
     net_sum: int = 0
     excess: Annotated[bytes, since(5)] = b""
-    """The part of ``called`` or ``net_sum`` beyond 64 bits (``split``). At most one of the two is set."""
+    """The part of ``called`` or ``net_sum`` beyond 64 bits (``split_excess``). At most one of the two is set."""
     received: Annotated[tuple[Eligible, ...], since(5)] = ()
     """Outturns of eligible securities. They count as collateral, but are not eligible for new business."""
     needs_currency: Annotated[bool, since(7)] = False
@@ -128,10 +119,10 @@ class AgreementRow(PartRow):
     @property
     def total(self) -> int:
         """The whole margin call, or the whole sum of the close-out."""
-        return _joined(self.called or self.net_sum, self.excess)
+        return join_excess(self.called or self.net_sum, self.excess)
 
     def with_call(self, call: Delay, total: int) -> AgreementRow:
-        called, excess = split(total)
+        called, excess = split_excess(total)
         return replace(self, call=call, called=called, excess=excess, calls=())
 
     @property
@@ -231,10 +222,10 @@ class RepoRow(PartRow):
 
     @property
     def total_owed(self) -> int:
-        return _joined(self.owed, self.owed_excess)
+        return join_excess(self.owed, self.owed_excess)
 
     def with_amount_owed(self, total: int) -> RepoRow:
-        owed, excess = split(total)
+        owed, excess = split_excess(total)
         return replace(self, owed=owed, owed_excess=excess)
 
     @property
@@ -302,14 +293,14 @@ class DebtRow(PartRow):
 
     @property
     def total(self) -> int:
-        return _joined(self.amount, self.excess)
+        return join_excess(self.amount, self.excess)
 
     @property
     def total_units(self) -> int:
-        return _joined(self.units, self.units_excess)
+        return join_excess(self.units, self.units_excess)
 
     def owing(self, total: int, total_units: int) -> DebtRow:
-        (amount, excess), (units, units_excess) = split(total), split(total_units)
+        (amount, excess), (units, units_excess) = split_excess(total), split_excess(total_units)
         return replace(self, amount=amount, excess=excess, units=units, units_excess=units_excess)
 
 

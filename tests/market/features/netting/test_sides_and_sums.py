@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.features.netting.cover import Debt
+from p2pledger.market.features.netting.cover import Debt, DebtSums
 from p2pledger.market.features.netting.guarantees import Guarantee
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
@@ -23,6 +23,7 @@ from p2pledger.primitives.market.netting import (
     WithdrawCover,
     side_id,
 )
+from p2pledger.primitives.market.obligations import WriteOffObligation
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.netting import NettingMarket
@@ -74,7 +75,8 @@ def declare_default(world):
 
 def directly(world, legs):
     """Bob agrees a trade with the central counterparty."""
-    made = marked(instruct("bob", legs, "dealer", calendar=NET))
+    made = instruct("bob", legs, "dealer", calendar=NET)
+    made = marked(made) if world.rules_version >= 10 else made
     world.do([made, affirm(made, "dealer")], "bob", "dealer")
     return made.id
 
@@ -148,7 +150,7 @@ def test_a_gain_that_has_been_paid_is_not_owed_again_at_a_default():
 
 @pytest.mark.parametrize(("owes", "loss"), [(4, 1), (5, 0), (6, 0)])
 def test_a_creditor_that_owes_more_than_its_claim_has_no_loss(owes, loss):
-    assert Debt(owed=5, owes=owes).loss == loss
+    assert DebtSums(owed=5, owes=owes).loss == loss
 
 
 def test_a_default_pays_an_earlier_obligation_from_the_securities_in_the_cover():
@@ -167,15 +169,15 @@ HUGE = 2 * 10**17
 
 
 @pytest.mark.parametrize(("seller", "buyer"), [("bob", "dealer"), ("dealer", "bob")], ids=["loss", "gain"])
-def test_a_cancelled_side_is_owed_in_full_although_its_records_end_at_64_bits(seller, buyer):
+def test_a_cancelled_side_is_owed_in_full_although_its_guarantee_ends_at_64_bits(seller, buyer):
     world = cleared()
     side = directly(world, dvp(seller, buyer, HUGE, 1))
     run(world)
     assert guarantees(world) == {BOB: U64_MAX if seller == "bob" else 0}
     cancel(world, side)
     fails.run(world, at(TODAY, 14))
-    [(_, debt)] = world.books.rows(Debt)
-    assert (debt.owed + debt.owes, debt.carried + debt.carried_gain) == (U64_MAX, U64_MAX)
+    [debt] = [row.sums for _, row in world.books.rows(Debt)]
+    assert (debt.owed + debt.owes, debt.carried + debt.carried_gain) == (100 * HUGE - 1, 100 * HUGE - 1)
     assert debts(world) == [(account(seller), account(buyer), 100 * HUGE - 1 - world.free("bob", CASH))]
 
 
@@ -188,6 +190,53 @@ def test_a_default_pays_a_debt_beyond_64_bits_from_the_cover_and_keeps_the_rest(
     assert losses(world, "bob") == {DEALER: (U64_MAX, 0, U64_MAX)}
     declare_default(world)
     assert (world.free("dealer", CASH), debts(world)) == (50_300, [(BOB, DEALER, 100 * HUGE - 1 - 300)])
+
+
+@pytest.mark.parametrize(
+    ("sold", "bought", "owed", "owed_in_version_9"),
+    [
+        pytest.param(HUGE, 1, 100 * HUGE - 100 - 300, U64_MAX - 99 - 300, id="a loss"),
+        pytest.param(1, HUGE, 100 - 100 * HUGE, 99 - U64_MAX, id="a gain"),
+        pytest.param(2 * HUGE, HUGE, 100 * HUGE - 300, 0, id="both"),
+    ],
+)
+@pytest.mark.parametrize("rules", [9, 10])
+def test_a_close_out_beyond_64_bits_is_exact(rules, sold, bought, owed, owed_in_version_9):
+    """Each of Bob's two trades has a price of 0.01, and his cover pays 3.00 of a loss."""
+    world = cleared()
+    world.rules_version = rules
+    directly(world, dvp("bob", "dealer", sold, 1))
+    directly(world, dvp("dealer", "bob", bought, 1))
+    declare_default(world)
+    paid = max(0, 50_000 - world.free("dealer", CASH))
+    unpaid = sum(amount if debtor == BOB else -amount for debtor, _, amount in debts(world))
+    assert unpaid - paid == (owed if rules == 10 else owed_in_version_9)
+
+
+def with_huge_debt(rules):
+    world = cleared()
+    world.rules_version = rules
+    side = directly(world, dvp("bob", "dealer", HUGE, 1))
+    run(world)
+    cancel(world, side)
+    fails.run(world, at(TODAY, 14))
+    return world
+
+
+@pytest.mark.parametrize(("first_rules", "rules", "claim"), [(9, 9, 0), (9, 10, 200), (10, 10, 200)])
+def test_a_small_claim_counts_after_earlier_ones_have_filled_64_bits(first_rules, rules, claim):
+    world = with_huge_debt(first_rules)
+    world.rules_version = rules
+    directly(world, dvp("bob", "dealer", 10, 800))
+    declare_default(world)
+    assert debts(world) == [(BOB, DEALER, 100 * HUGE - 1 + claim - 300)]
+
+
+def test_a_write_off_beyond_64_bits_does_not_count_as_recovered():
+    world = with_huge_debt(10)
+    [identifier] = [key[1:33] for key, _ in world.books.rows(Obligation)]
+    world.do([WriteOffObligation(DEALER, identifier, CASH, 50 * HUGE - each) for each in (0, 1)], "dealer")
+    assert (debts(world), losses(world, "bob")) == ([], {DEALER: (U64_MAX, 0, U64_MAX)})
 
 
 # Earlier rules versions
