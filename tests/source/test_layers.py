@@ -51,7 +51,7 @@ FORBIDDEN = {
 
 SELECTS_FROZEN_RULES = re.compile(r"market\.catalogue|market\.features\.\w+\.(feature|versions)")
 """The modules that may import a feature's ``legacy`` folder or ``legacy_*`` files, apart from other such code."""
-FROZEN_RULES = re.compile(r"market\.features\.\w+\.legacy.*")
+FROZEN_RULES = re.compile(r"market\.features\.(\w+\.)+legacy.*")
 
 PURE = (
     "primitives engine.ledger engine.consensus engine.node engine.network market"
@@ -258,6 +258,8 @@ def package(tmp_path: Path) -> Path:
         ("market/features/settlement/entry/a.py", f"import {SETTLEMENT}.legacy.placing", "imports frozen rules"),
         ("market/features/settlement/views/a.py", f"import {SETTLEMENT}.legacy.placing", "imports frozen rules"),
         ("market/features/repo/a.py", "import p2pledger.market.features.repo.legacy_margin", "imports frozen rules"),
+        ("market/features/settlement/entry/a.py", f"import {SETTLEMENT}.entry.legacy_legs", "imports frozen rules"),
+        ("market/features/netting/a.py", f"def f():\n    import {SETTLEMENT}.legacy.queueing", "imports frozen rules"),
         ("market/agenda.py", f"lazy from {SETTLEMENT}.legacy.reviews import f", "imports frozen rules"),
         ("market/stalls/a.py", "", "'stalls' is in no layer"),
         ("client/api/a.py", "from p2pledger.engine.network import peer", "must not import engine.network.peer"),
