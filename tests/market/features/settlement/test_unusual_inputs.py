@@ -83,6 +83,26 @@ def test_a_match(before, made, expected, is_surcharged):
     assert is_surcharged(world, made, {ALICE: "alice", BOB: "bob", SSE: "sse"}[made.by]) == expected
 
 
+@pytest.mark.parametrize(("waiting", "expected"), [(61, False), (62, False), (63, True)])
+def test_a_search_of_many_steps(waiting, expected, is_surcharged):
+    """Each waiting instruction has the same cash in other parts, and takes one step. With 62, the search has 64."""
+
+    def legs(shift):
+        return [*deliveries(1), leg("bob", "alice", CASH, 5_000 + shift), leg("bob", "alice", CASH, 5_000 - shift)]
+
+    world = with_venue()
+    world.do([instruct("alice", legs(10 + each), "bob", tolerance=1) for each in range(waiting)], "alice")
+    assert is_surcharged(world, instruct("bob", legs(0), "alice", tolerance=1), "bob") == expected
+
+
+@pytest.mark.parametrize(("first", "second", "expected"), [(2**59, 2**59 - 1, False), (2**59 - 1, 2**59, True)])
+def test_only_the_tolerance_of_the_searching_side_counts(first, second, expected, is_surcharged):
+    world = with_venue()
+    world.do(sale(tolerance=first), "alice")
+    assert is_surcharged(world, purchase(price=701, tolerance=second), "bob") == expected
+    assert state(world, sale(tolerance=first).id).pair
+
+
 @pytest.mark.parametrize(("days", "expected"), [(0, False), (1, True)])
 def test_a_late_match(days, expected, is_surcharged):
     world = with_venue()
@@ -92,7 +112,7 @@ def test_a_late_match(days, expected, is_surcharged):
 
 
 @pytest.mark.parametrize(("clients", "expected"), [(4, False), (5, True)])
-@pytest.mark.parametrize("step", ["entry", "affirmation"])
+@pytest.mark.parametrize("step", ["entry", "affirmation", "match"])
 def test_an_instruction_that_states_many_clients(step, clients, expected, is_surcharged):
     world = with_customer(with_venue())
     customers = map(account, ("bob", "carol", "dave", "auditor", "issuer")[:clients])
@@ -102,7 +122,8 @@ def test_an_instruction_that_states_many_clients(step, clients, expected, is_sur
         assert is_surcharged(world, made, "alice") == expected
     else:
         world.do(made, "alice")
-        assert is_surcharged(world, affirm(made, "broker"), "broker") == expected
+        counterpart = replace(instruct("broker", legs, "alice"), own_reference="P")
+        assert is_surcharged(world, counterpart if step == "match" else affirm(made, "broker"), "broker") == expected
 
 
 @pytest.mark.parametrize(
