@@ -117,7 +117,7 @@ def written_off(books: Books, obligation: bytes) -> int:
 
 def note_write_off(books: Books, block: BlockContext, obligation: bytes, amount: int) -> None:
     total, excess = split_excess(written_off(books, obligation) + amount)
-    row = WrittenOff(total, excess if block.has(Gate.EXACT_CLEARING_DEBTS) else b"")
+    row = WrittenOff(total, excess if block.has(Gate.BOUNDS_DECIDE_NOTHING) else b"")
     books.put(WrittenOff, WrittenOff.key(obligation), row)
 
 

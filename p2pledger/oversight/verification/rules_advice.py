@@ -37,7 +37,6 @@ RISKS: Final = {
     Gate.CLOSURES_EXTEND_FAILS: "A failing trade can expire a day early after a closure that was announced ahead.",
     Gate.SOVEREIGN_DEBT_BY_CFI: "A government bond that its market has not categorised pays twice the penalty rate.",
     Gate.CLOSURES_KEEP_RANK: "A queued trade loses its rank if its day is closed before its retry.",
-    Gate.EXACT_CLEARING_DEBTS: "A creditor loses its claims on a clearing member beyond 2^64 smallest units in total.",
 }
 """For each version gate, the risk to a network whose rules version lacks it, the gravest first."""
 

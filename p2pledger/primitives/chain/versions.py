@@ -259,7 +259,10 @@ class Gate(Enum):
     EXACT_LINKS = 10, "A link without a reference needs the side's own accounts, and a reference belongs to its venue."
     SIDES_NAME_THEIR_TRADE = 10, "A side can name the instruction that it affirms, and is refused unless it joins it."
     SIDES_CAN_BE_WITHDRAWN = 10, "A firm can cancel any unmatched side, and the hold that it has passed on ends too."
-    BOUNDS_DECIDE_NOTHING = 10, "No lock, exposure, close-out or retry is decided by a search's bound or by a delay."
+    BOUNDS_DECIDE_NOTHING = (
+        10,
+        "No lock, exposure, close-out or retry is decided by a search's or sum's bound, or a delay.",
+    )
     CLOSURES_EXTEND_FAILS = (
         10,
         "No closed day counts toward a failing trade's expiry, however early it is known.",
@@ -271,7 +274,6 @@ class Gate(Enum):
     )
     RESERVED_PERMISSION_NAMES = 10, "A new permission cannot be named like the status of an instruction."
     ARREARS_IN_AGREED_UNITS = 10, "No corporate action changes a forward seller's penalty or a lender's missed tranche."
-    EXACT_CLEARING_DEBTS = 10, "The claims on a clearing member are exact, also if their sums exceed 64 bits."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

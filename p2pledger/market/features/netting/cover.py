@@ -117,7 +117,7 @@ def put_debt(
     totals = (sums.owed, sums.owes, sums.recovered, sums.unsecured, sums.carried, sums.carried_gain)
     fields, excesses = zip(*map(split_excess, totals), strict=True)
     row = Debt(*fields)
-    if any(excesses) and block.has(Gate.EXACT_CLEARING_DEBTS):
+    if any(excesses) and block.has(Gate.BOUNDS_DECIDE_NOTHING):
         row = replace(row, excesses=excesses)
     books.put(Debt, Debt.key(market.id, debtor, creditor), row)
 

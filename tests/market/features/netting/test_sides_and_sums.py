@@ -232,8 +232,9 @@ def test_a_small_claim_counts_after_earlier_ones_have_filled_64_bits(first_rules
     assert debts(world) == [(BOB, DEALER, 100 * HUGE - 1 + claim - 300)]
 
 
-def test_a_write_off_beyond_64_bits_does_not_count_as_recovered():
-    world = with_huge_debt(10)
+@pytest.mark.parametrize("rules", [9, 10])
+def test_a_write_off_beyond_64_bits_does_not_count_as_recovered(rules):
+    world = with_huge_debt(rules)
     [identifier] = [key[1:33] for key, _ in world.books.rows(Obligation)]
     world.do([WriteOffObligation(DEALER, identifier, CASH, 50 * HUGE - each) for each in (0, 1)], "dealer")
     assert (debts(world), losses(world, "bob")) == ([], {DEALER: (U64_MAX, 0, U64_MAX)})
