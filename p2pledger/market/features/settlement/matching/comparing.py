@@ -17,15 +17,13 @@ from p2pledger.market.features.settlement.legs.charges import (
     principal_legs,
 )
 from p2pledger.market.features.settlement.legs.labels import comparison_legs, has_unclear_price
-from p2pledger.market.features.settlement.rows import LegRow, has_defined_price, legs_of, price_height
-from p2pledger.market.features.settlement.trade.parts import Pieces
+from p2pledger.market.features.settlement.rows import LegRow, has_defined_price, price_height
+from p2pledger.market.features.settlement.trade.parts import legs_of_parts
 from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of
-from p2pledger.market.features.settlement.trade.trade_keys import BOTH_FIRMS, TradeKey, add_search_work
+from p2pledger.market.features.settlement.trade.trade_keys import BOTH_FIRMS, TradeKey
 from p2pledger.market.reading.readers import is_closed
 from p2pledger.market.rule import BlockContext, require_asset
-from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.names import AssetKind
 
 
@@ -127,9 +125,7 @@ def whole_legs(books: Books, block: BlockContext, key: TradeKey, trade: TradeRec
     A trade from before rules version 10 may lack labels, so all its legs count as charges unless they pass between
     the two firms.
     """
-    parts = (books.row(Pieces, Pieces.key(trade.id)) or Pieces()).parts
-    add_search_work(block, parts * SEARCH_STEP_WORK)
-    legs = [*trade.legs, *(leg for number in range(parts) for leg in legs_of(books, part_id(trade.id, number + 1)))]
+    legs = [*trade.legs, *legs_of_parts(books, block, trade.id)]
     if not has_defined_price(books, trade.row):
         legs = [replace(leg, is_charge=not is_between_firms(books, key, leg)) for leg in legs]
     return [*legs, *trade.row.added_charges]

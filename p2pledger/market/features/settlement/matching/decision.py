@@ -27,7 +27,7 @@ The core decides only that an instruction is new (``native/market/instruction_en
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from itertools import chain, islice, product
 from operator import itemgetter
@@ -42,8 +42,8 @@ from p2pledger.market.features.settlement.legs.labels import (
     has_unclear_price,
 )
 from p2pledger.market.features.settlement.matching.comparing import Link, compare_side, has_same_principal
-from p2pledger.market.features.settlement.matching.held_reports import held_reports
-from p2pledger.market.features.settlement.matching.long_search import LongSearch
+from p2pledger.market.features.settlement.matching.held_reports import HeldReport, held_reports
+from p2pledger.market.features.settlement.matching.long_search import LongSearch, has_room_to_search
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     LegRow,
@@ -53,8 +53,8 @@ from p2pledger.market.features.settlement.rows import (
     legs_of,
     require_instruction,
 )
-from p2pledger.market.features.settlement.trade.parts import is_live
-from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of, load_trade
+from p2pledger.market.features.settlement.trade.parts import is_live, listing_after_parts
+from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of, load_trade, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import (
     AWAITING_REPORT,
     BOTH_FIRMS,
@@ -124,7 +124,7 @@ class Decision:
     is_in_doubt: bool = False
     """Whether only the firms can say if the two are the same trade."""
     is_cut_short: bool = False
-    """Whether a side has not read all trades that may be its own, and so must search again."""
+    """Whether an instruction has not read all trades that may be its own, and so must search again."""
 
 
 def decide_side(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey, only: bytes = b"") -> Decision:
@@ -161,7 +161,7 @@ def _find_venues_trade(books: Books, block: BlockContext, side: TradeRecord, key
     """Find the trade of a side that gives its venue and no reference. It must have exactly the side's own accounts."""
     bit = key.bit_of(books, side.sender)
     if only:
-        search = LongSearch(block, _listing_if_unbooked(books, key, only, bit))
+        search = LongSearch(block, _listing_if_unbooked(books, block, key, only, bit))
     else:
         scans = (scan_unbooked(books, terms, bit) for terms in sought_terms(books, key, side.row, side.legs))
         search = LongSearch(block, chain.from_iterable(scans))
@@ -186,12 +186,12 @@ def _find_venues_trade(books: Books, block: BlockContext, side: TradeRecord, key
     return Decision(Answer.NEW, is_cut_short=is_cut_short)  # A trade that differs is simply another one.
 
 
-def _listing_if_unbooked(books: Books, key: TradeKey, trade: bytes, bit: int) -> Listings:
+def _listing_if_unbooked(books: Books, block: BlockContext, key: TradeKey, trade: bytes, bit: int) -> Listings:
     row = require_instruction(books, trade)
     if not unbooked_by_terms(books, key, trade, row) & bit:
         return []
     found = find_listing(books, key._replace(reference=row.reference), trade)
-    return [(trade, found[1] if found else KeyedInstruction())]
+    return [(trade, found[1] if found else listing_after_parts(books, block, key, trade, row) or KeyedInstruction())]
 
 
 def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
@@ -360,10 +360,13 @@ def decide_report(
         block.effort.note(SlowPath.LISTED_TRADE)
     # If both firms still wait for this report, an equal trade of theirs is another one.
     if not doubted and waiting_firms != BOTH_FIRMS:
-        doubted = _held_back_by(books, report) or _first_without_held_report(books, block, key, equal) or unread
+        doubted = _held_back_by(books, block, report) or _first_to_hold_back(books, block, report, key, equal) or unread
         if not doubted:
             earlier = _earlier_trades(books, block, report, key, UNREPORTED)
-            doubted = _first_without_held_report(books, block, key, earlier.found) or earlier.unread
+            doubted = _first_to_hold_back(books, block, report, key, dict.fromkeys(earlier.found))
+            if not doubted and earlier.unread:
+                lacks_room = not has_room_to_search(block)
+                return Decision(Answer.CONFLICT, earlier.unread, is_in_doubt=True, is_cut_short=lacks_room)
     if doubted:
         return Decision(Answer.CONFLICT, doubted, is_in_doubt=True)
     return Decision(Answer.NEW)
@@ -374,27 +377,64 @@ def _has_other_venue(books: Books, report: TradeRecord, other: TradeRecord) -> b
     return all(venues) and len({firm_of(books, venue) for venue in venues}) == 2
 
 
-def _first_without_held_report(books: Books, block: BlockContext, key: TradeKey, trades: Iterable[bytes]) -> TradeId:
-    """Return the first trade that keeps no equal report in doubt yet. A trade can be repeated by only one report.
+def _first_to_hold_back(
+    books: Books,
+    block: BlockContext,
+    report: TradeRecord,
+    key: TradeKey,
+    trades: Mapping[bytes, KeyedInstruction | None],
+) -> TradeId:
+    """Return the first of these listed trades that keeps no equal report in doubt yet. Only one report can repeat it.
 
     The trade beyond ``MAX_CANDIDATES`` is returned in any case, since the search ends there. So is a trade whose
-    listing has included fees: the report that equals that listing may well be another trade.
+    reports in doubt may well be other trades.
     """
-    for count, trade in enumerate(trades):
-        if count == MAX_CANDIDATES or not any(held.has_same_figures for held in held_reports(books, trade)):
+    for count, (trade, listing) in enumerate(trades.items()):
+        held = [other for other, row in held_reports(books, trade).items() if row.has_same_figures]
+        if count == MAX_CANDIDATES or not held:
             return TradeId(trade)
-        if may_have_been_listed_with_fees(books, block, key, trade):
+        if block.has(Gate.EXACT_LINKS) and _may_be_other_trades(books, block, report, key, trade, listing, held):
             return TradeId(trade)
     return _NO_TRADE
 
 
-def _held_back_by(books: Books, report: TradeRecord) -> TradeId:
+def _may_be_other_trades(
+    books: Books,
+    block: BlockContext,
+    report: TradeRecord,
+    key: TradeKey,
+    trade: bytes,
+    listing: KeyedInstruction | None,
+    held: Sequence[bytes],
+) -> bool:
+    """Return whether a new report may repeat a trade, although the reports ``held`` have that trade's figures.
+
+    Their cash may be equal only because of fees. And figures omit the accounts, so they may be other customers' fills.
+    """
+    if may_have_been_listed_with_fees(books, block, key, trade):
+        return True
+    rivals = [each for each in held if not may_have_been_listed_with_fees(books, block, key, each)]
+    if not rivals:
+        return True
+    record = record_of(books, trade, require_instruction(books, trade))
+    agreed = first_legs(books, record, listing)
+    add_search_work(block, (1 + len(rivals)) * SEARCH_STEP_WORK)
+    records = (record_of(books, each, require_instruction(books, each)) for each in rivals)
+    return has_same_principal(books, key, report, record, agreed) and not any(
+        has_same_principal(books, key, each, record, agreed) for each in records
+    )
+
+
+def _held_back_by(books: Books, block: BlockContext, report: TradeRecord) -> TradeId:
     """Return the firms' own trade that keeps a venue's report in doubt; empty if there is none.
 
-    The doubt ends when that trade is cancelled, or gets a report of its own.
+    The doubt ends when that trade is cancelled, or gets a report of its own. It also ends if that trade has no
+    ``HeldReport`` for it: a transaction's limit has merely cut a search short there.
     """
     trade = load_trade(books, report.row.conflict) if report.row.conflict else None
     has_ended = trade is not None and (trade.row.place_of_trade or not is_live(books, trade.id, trade.row))
+    if trade and not has_ended and block.has(Gate.BOUNDS_DECIDE_NOTHING):
+        has_ended = books.row(HeldReport, HeldReport.key(report.row.conflict, report.id)) is None
     return TradeId(b"" if has_ended else report.row.conflict)
 
 
@@ -403,7 +443,8 @@ def sides_awaiting(books: Books, block: BlockContext, report: TradeRecord, key: 
 
     The search counts as cut short only for a firm of which it has found no such side.
     """
-    legs, venue = first_legs(books, report), report.row.place_of_trade
+    listing = listing_after_parts(books, block, key, report.id, report.row) if block.has(Gate.EXACT_LINKS) else None
+    legs, venue = first_legs(books, report, listing), report.row.place_of_trade
     terms, unread = terms_key(books, key, report.row, legs), _NO_TRADE
     found: list[tuple[int, bytes]] = []
     for bit in (1, 2):

@@ -22,10 +22,10 @@ class HeldReport(PartRow):
     has_same_figures: bool
 
 
-def held_reports(books: Books, trade: bytes) -> list[HeldReport]:
-    """Return the reports that are still in doubt about a trade. Only the first rows are read."""
-    found = ((held, books.row(InstructionRow, key[33:65])) for key, held in _first_rows(books, trade))
-    return [held for held, report in found if report and report.is_unmatched and report.conflict == trade]
+def held_reports(books: Books, trade: bytes) -> dict[bytes, HeldReport]:
+    """Return the reports that are still in doubt about a trade, by identifier. Only the first rows are read."""
+    found = ((key[33:65], held, books.row(InstructionRow, key[33:65])) for key, held in _first_rows(books, trade))
+    return {report: held for report, held, row in found if row and row.is_unmatched and row.conflict == trade}
 
 
 def forget_held_reports(books: Books, trade: bytes) -> bool:

@@ -168,6 +168,8 @@ def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: Instru
         return 1
     if is_live(books, identifier, row):
         _list_bookings(books, block, identifier, row)
+    if row.situation is Situation.ALLOCATED and row.venue:  # Version 9 gives it only to a block's own allocations.
+        pass_venue(books, block, identifier, row.venue)
     if move_to_present_terms(books, block, identifier, row) and (subject := subject_of(books, identifier, row)):
         for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:
             offer_trade(books, block, side, identifier)

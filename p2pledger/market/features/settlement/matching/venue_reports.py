@@ -91,6 +91,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     TradeKey,
     add_search_work,
     find_by_terms,
+    find_listing,
     key_of,
     list_by_terms,
     list_linked_report,
@@ -98,6 +99,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     list_trade,
     subject_of,
     terms_key,
+    unbooked_by_terms,
     unlist,
     unlist_by_terms,
 )
@@ -155,7 +157,7 @@ def place_report(
         if not _try_to_take_over(books, block, key, report, trade):
             _link_report(books, block, key, report, trade)
     elif decision.answer is Answer.CONFLICT and not is_separate:
-        _hold_back(books, block, key, report, decision.trade)
+        _hold_back(books, block, key, report, decision)
     else:
         _make_trade(books, block, report)
         for side in sides:
@@ -296,13 +298,15 @@ def _reject(books: Books, block: BlockContext, report: TradeRecord, rule: str) -
     terminate(books, block, report.id, replace(report.row, conflict=b""), Processing.REJECTED, IsoReason.NARR, rule)
 
 
-def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, trade: TradeId) -> None:
-    """Let a report wait in doubt, because it may repeat the firms' own ``trade``.
+def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, doubt: Decision) -> None:
+    """Let a report wait in doubt, because it may repeat the firms' own trade.
 
     That trade does not retire meanwhile. It holds back only this report, so a second equal report is a new trade.
+    If the transaction's limit has only cut a search short at that trade, the task searches again.
     """
     block.effort.note(SlowPath.REPORT_IN_DOUBT)
-    if books.row(InstructionRow, trade):
+    trade = doubt.trade
+    if books.row(InstructionRow, trade) and not doubt.is_cut_short:
         listing = find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
         books.put(HeldReport, HeldReport.key(trade, report.id), HeldReport(listing is not None))
     if block.has(Gate.EXACT_LINKS):
@@ -351,16 +355,32 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
         list_linked_report(books, trade.id, trade_row)
     add_charges(books, block, trade.id, charges)
     if block.has(Gate.EXACT_LINKS):
+        _offer_to_unbooked_firm(books, block, trade.id, listing)
         pass_venue(books, block, trade.id, report.sender)
     else:
         for allocation in allocations_of(books, trade.id):
             _give_venue(books, block, key, allocation, report.sender)
 
 
+def _offer_to_unbooked_firm(
+    books: Books, block: BlockContext, trade: TradeId, listing: KeyedInstruction | None
+) -> None:
+    """List a reported trade like a venue's own, for a firm that has affirmed it without a side."""
+    row = require_instruction(books, trade)
+    if (key := subject_of(books, trade, row)) is None or not unbooked_by_terms(books, key, trade, row):
+        return
+    if found := find_listing(books, key, trade):
+        listing = found[1]
+    list_by_terms(books, key, trade, row, listing.legs if listing else (), is_reported=True)
+    for side in sides_awaiting(books, block, record_of(books, trade, row), key).found:
+        offer_trade(books, block, side, trade)
+
+
 def pass_venue(books: Books, block: BlockContext, trade: TradeId, venue: bytes) -> None:
     """Give a trade's venue to its allocations, and to theirs. Offer each to the sides that wait for that venue.
 
-    It reaches ``MAX_SUCCESSORS`` allocations. For each block that is left, a task continues at once.
+    It reaches ``MAX_SUCCESSORS`` allocations. For each block that is left, a task continues. It precedes all other
+    tasks, since an attempt that is due would otherwise settle an allocation before a side's hold has reached it.
     """
     blocks = [trade]
     for each in blocks:
@@ -368,7 +388,7 @@ def pass_venue(books: Books, block: BlockContext, trade: TradeId, venue: bytes) 
         if not pieces.allocations:
             continue
         if each != trade and len(blocks) - 1 + pieces.allocations > MAX_SUCCESSORS:
-            schedule(books, block.time_ms, DueKind.PLACE_AGAIN, each)
+            schedule(books, 0, DueKind.PLACE_AGAIN, each)
             continue
         allocations = allocations_of(books, each)
         add_search_work(block, len(allocations) * SEARCH_STEP_WORK)

@@ -21,7 +21,7 @@ from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.debts import unreserved
 from p2pledger.market.features.settlement.credit.usage import committed_to, pass_credit
 from p2pledger.market.features.settlement.legs.charges import charge_key, charges_of, legs_to_fund, principal_legs
-from p2pledger.market.features.settlement.legs.former_legs import cut_former_legs
+from p2pledger.market.features.settlement.legs.former_legs import agreed_legs, cut_former_legs
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -36,8 +36,17 @@ from p2pledger.market.features.settlement.rows import (
     price_height,
     require_instruction,
 )
-from p2pledger.market.features.settlement.trade.trade_keys import keep_agreed_legs
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    KeyedInstruction,
+    TradeKey,
+    add_search_work,
+    find_by_terms,
+    find_listing,
+    keep_agreed_legs,
+    terms_key,
+)
 from p2pledger.market.rule import BlockContext, Refused, require_asset
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.fails import Allocation, part_id
@@ -203,6 +212,26 @@ def allocations_of(books: Books, block: bytes) -> list[TradeId]:
     pieces = books.row(Pieces, Pieces.key(block)) or Pieces()
     identifiers = (part_id(block, pieces.parts + 1 + at) for at in range(pieces.allocations))
     return [TradeId(each) for each in identifiers if books.row(InstructionRow, each)]
+
+
+def legs_of_parts(books: Books, block: BlockContext, identifier: bytes) -> list[LegRow]:
+    """Return the legs of all settled parts of a trade. Each part counts as a search step."""
+    parts = (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts
+    add_search_work(block, parts * SEARCH_STEP_WORK)
+    return [leg for number in range(parts) for leg in legs_of(books, part_id(identifier, number + 1))]
+
+
+def listing_after_parts(
+    books: Books, block: BlockContext, key: TradeKey, identifier: bytes, row: InstructionRow
+) -> KeyedInstruction | None:
+    """Return the listing that keeps a trade's agreed legs; None if no part has settled, or nobody seeks the trade."""
+    if not (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts:
+        return None
+    if found := find_listing(books, key._replace(reference=row.reference or key.reference), identifier):
+        return found[1]
+    rest = agreed_legs(books, identifier, row) or legs_of(books, identifier)
+    terms = terms_key(books, key, row, [*rest, *legs_of_parts(books, block, identifier)])
+    return found[1] if (found := find_by_terms(books, terms, identifier)) else None
 
 
 def may_allow_parts(books: Books, account: bytes) -> bool:

@@ -25,7 +25,7 @@ from p2pledger.market.features.settlement.rows import (
     has_defined_price,
     legs_of,
 )
-from p2pledger.market.features.settlement.trade.parts import Pieces, is_live
+from p2pledger.market.features.settlement.trade.parts import is_live, legs_of_parts
 from p2pledger.market.features.settlement.trade.record import TradeRecord
 from p2pledger.market.features.settlement.trade.trade_keys import (
     UNBOOKED,
@@ -45,7 +45,6 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
-from p2pledger.primitives.market.fails import part_id
 
 
 def at_any_cash(
@@ -83,7 +82,7 @@ def may_have_same_price(
 
 
 def may_have_been_listed_with_fees(books: Books, block: BlockContext, key: TradeKey, trade: bytes) -> bool:
-    """Return whether the cash under which a trade was first listed may differ from its price."""
+    """Return whether the cash of a trade or report under rules version 9 may differ from its price."""
     row = books.row(InstructionRow, trade)
     if not block.has(Gate.DEFINED_PRICE) or row is None or has_defined_price(books, row):
         return False
@@ -127,6 +126,4 @@ def _listed_legs(
     """Return legs with a trade's whole quantity and cash, although parts of it may have settled."""
     if (found := find_listing(books, key, identifier)) and found[1].legs:
         return found[1].legs
-    parts = (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts
-    add_search_work(block, parts * SEARCH_STEP_WORK)
-    return [*present, *(leg for number in range(parts) for leg in legs_of(books, part_id(identifier, number + 1)))]
+    return [*present, *legs_of_parts(books, block, identifier)]

@@ -1,0 +1,76 @@
+"""Which reports a firms' trade holds back, and for how long (docs/reference/protocol/sides.md)."""
+
+import pytest
+
+from tests.market.days.market import UNITS
+from tests.market.features.settlement.fails import run
+from tests.market.features.settlement.written_trades import (
+    ACCOUNTS,
+    SALE,
+    affirmation,
+    cancellations,
+    market,
+    pair,
+    priced,
+    report,
+    send,
+    statuses,
+    upgrade,
+    wait,
+)
+from tests.market.market_world import SHARE
+from tests.market.trading import TODAY, at
+
+
+def sold_to(customer):
+    return SALE.replace("b", customer)
+
+
+def bought(world, *names):
+    run(world, at(TODAY, 15))
+    return [world.books.holding(SHARE, ACCOUNTS[name]).free - UNITS for name in names]
+
+
+@pytest.mark.parametrize(("rules_version", "expected"), [(10, [6, 6]), (9, [6, 12])])
+def test_another_customers_equal_fill_lets_no_repeat_pass(rules_version, expected):
+    world = market(rules_version)
+    send(world, *pair(sold_to("b/2")), other := report(sold_to("b/1"), "U"), report(sold_to("b/2")))
+    send(world, affirmation(other, "b/1", separate=True))
+    assert bought(world, "b/1", "b/2") == expected
+
+
+def test_that_fill_becomes_a_trade_once_the_repeat_is_linked():
+    world = market()
+    send(world, *pair(sold_to("b/2")), report(sold_to("b/1"), "U"), repeat := report(sold_to("b/2")))
+    send(world, cancellations(repeat.id, "a", "b/2"))
+    assert bought(world, "b/1", "b/2") == [6, 6]
+
+
+def test_a_trade_holds_back_one_report_in_its_own_accounts_and_one_before_it():
+    world = market()
+    fills = [report(sold_to(name), f"U{number}") for number, name in enumerate(("b/1", "b/3", "b/2", "b/2", "b/1"))]
+    send(world, *pair(sold_to("b/2")), *fills)
+    assert statuses(world, *fills) == ["in doubt", "matched", "in doubt", "matched", "matched"]
+
+
+@pytest.mark.parametrize("buyer", ["b", "b/1"])
+def test_an_earlier_report_that_equals_a_trade_only_with_its_fee_lets_no_repeat_pass(buyer):
+    world = market(9)
+    send(world, *pair(), other := report("a>b 6 shares, b>a 597, c>a 3", "U"))
+    upgrade(world)
+    wait(world)
+    send(world, report(sold_to(buyer)), affirmation(other, "b", separate=True))
+    assert bought(world, "b", "b/1") == [12, 0]
+
+
+@pytest.mark.slow
+def test_a_reports_doubt_ends_if_it_came_only_from_a_transactions_limit_of_work():
+    world = market(9, block_work=500_000)
+    send(world, report(priced(1, 1), "FIRST"))
+    upgrade(world)
+    texts = [priced(700 + number) for number in range(50)]
+    send(world, *(pair(text, own=str(number)) for number, text in enumerate(texts)))
+    send(world, fills := [*(report(SALE, f"T{number}") for number in range(59)), report(texts[0], "REPEAT")])
+    assert statuses(world, *fills[-2:]) == ["in doubt"] * 2
+    wait(world)
+    assert statuses(world, *fills) == ["matched"] * 59 + ["in doubt"]
