@@ -5,6 +5,9 @@ announces the node's own address. So validators that joined at different times f
 
 Only the newest state's root is compared with the validators', since every older root is checked against the next
 header. Without this comparison, a tampered snapshot of the newest height would go unnoticed while the network is idle.
+
+A node stops if more validators than can be faulty have another root. With an application, it stops only if a quorum
+has: honest validators may then differ by their environments, and both sides of an even split would stop.
 """
 
 from __future__ import annotations
@@ -145,7 +148,7 @@ class ContactExchange:
     async def run(self, set_peers: Callable[[Mapping[bytes, Address]], None]) -> None:
         """Query the validators until cancelled.
 
-        Raises NodeStopped if more of them than can be faulty have another state root.
+        Raises NodeStopped if too many of them have another state root.
         """
         peer, requested, epoch, turns = self._peer, set[int](), -1, count()
         for number in count():
@@ -213,7 +216,10 @@ class ContactExchange:
         seats = [seat for seat in validators.members if seat.key in self._diverged_keys]
         # Under work and stake the founders have no say over other nodes.
         has_say = self._peer.genesis.engine in QUORUM_ENGINES
-        if has_say and sum(seat.weight for seat in seats) > max_faulty_weight(validators.total_weight):
+        min_weight = max_faulty_weight(validators.total_weight) + 1
+        if self._peer.genesis.application:
+            min_weight = validators.quorum
+        if has_say and sum(seat.weight for seat in seats) >= min_weight:
             why = "its files were changed, or its software or hardware is at fault"
             hint = "Move chain.db* and snapshots away, and keep them until the node has synced again from its peers"
             if self._peer.genesis.application:
