@@ -54,6 +54,7 @@ from p2pledger.engine.server.store.checkpoints import CheckpointWriter, open_sta
 from p2pledger.engine.server.store.pruning import Pruner, run_in_background
 from p2pledger.engine.server.store.retention import RetainingArchive
 from p2pledger.engine.server.store.snapshots import SnapshotWriter
+from p2pledger.engine.server.store.uncertified import recheck_newest_state, update_newest_receipts
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer
 from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.engine.storage.damaged_rows import is_structural, rebuild_reason, request_rebuild
@@ -192,6 +193,10 @@ async def _open_once(
             opened.callback(feed.close)
             states.before_checkpoint = feed.request_sync
             snapshots.reader_height = partial(pruner.indexed_height, 0)
+        if genesis.application:
+            await trio.to_thread.run_sync(
+                recheck_newest_state, genesis, application, archive, store, snapshots, states, journal
+            )
         on_final = None if feed is None else feed.add
         restore = partial(checkpoints.restore, genesis, application, archive, snapshots, restore_peer, on_final)
         while True:
@@ -209,6 +214,8 @@ async def _open_once(
             config = replace(config, listen_port=port)
         if genesis.application and not config.read_only:
             _require_environment(as_standard_peer(peer), store)
+        if genesis.application and (standard := as_standard_peer(peer)) is not None:
+            await trio.to_thread.run_sync(update_newest_receipts, store, standard.node.final_outcome.codes)
         if feed is not None:
             feed.end_replay()
         if store.is_below_pruned_votes():

@@ -1,0 +1,98 @@
+"""A start executes the newest final block again, since its result may have come from another environment."""
+
+import string
+
+import pytest
+
+from p2pledger import core
+from p2pledger.engine.directory.applications import genesis_entry, install_application, read_application
+from p2pledger.engine.node.proposals import Proposals
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES
+from p2pledger.primitives.market.applications import CallApplication
+from tests.engine.server.aged_network import events, started
+from tests.engine.server.small_node import BANK, connect, genesis_of, make_directory, signed
+from tests.market.features.applications.files import write
+from tests.polling import await_until
+
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(not core.compiled, reason="an application needs the compiled core")]
+
+DEPENDENT = """
+import string
+
+class App(Application):
+    @transaction
+    def work(self, ctx: Context) -> None:
+        ctx.store["text"] = string.capwords("a b")
+"""
+
+
+def change_library(monkeypatch):
+    """Let the call fail from now on, which changes its receipt as well as the state."""
+    monkeypatch.setattr(string, "capwords", None)
+
+
+async def pause_after_call(tmp_path, monkeypatch, *, snapshot_every, earlier_calls=0):
+    """Return a stopped node whose newest final block has a call, with that block's height and outcome."""
+    code = read_application(write(tmp_path / "app.py", DEPENDENT))
+    parameters = Parameters(block_interval_ms=2, batch_delay_ms=2)
+    genesis = genesis_of(1, rules=NEWEST_RULES, application=genesis_entry(code), parameters=parameters)
+    config, build = make_directory(tmp_path, genesis, 0, snapshot_every=snapshot_every), Proposals.build
+    install_application(config.directory, code)
+    snapshots = Snapshots(config.directory / "snapshots", network_id=genesis.network_id)
+
+    def build_no_child(self, request, parent, *more, **options):
+        return None if parent.digests else build(self, request, parent, *more, **options)
+
+    async with started(config) as server, connect(server, genesis) as client:
+        node = server._peer.node
+        for salt in range(earlier_calls + 1):
+            await await_until(lambda: node.at_rest)
+            if salt == earlier_calls:
+                monkeypatch.setattr(Proposals, "build", build_no_child)
+            await client.submit([signed(genesis, salt, CallApplication(BANK, "work"))[1]])
+            await await_until(lambda: node.transactions_final > salt)  # noqa: B023
+        await await_until(lambda: snapshot_every > 1 or node.final_height in snapshots.heights())
+    assert node.final_outcome.codes == bytes(4)
+    return config, snapshots, node.final_height, node.final_outcome.state_root
+
+
+async def start_and_read(config):
+    """Return the state root and the stored receipts of the newest final block."""
+    async with started(config) as server:
+        node = server._peer.node
+        return node.final_outcome.state_root, node.archive.receipts(node.final_height)
+
+
+@pytest.mark.parametrize("stored", ["nothing", "snapshot", "checkpoint", "both"])
+async def test_a_start_in_another_environment_replaces_the_newest_result(tmp_path, monkeypatch, stored):
+    every = 1_000 if stored == "nothing" else 1
+    config, snapshots, height, old_root = await pause_after_call(tmp_path, monkeypatch, snapshot_every=every)
+    if stored == "snapshot":
+        (config.directory / "state" / "checkpoint").unlink()
+    if stored == "checkpoint":
+        snapshots.path_of(height).unlink()
+    change_library(monkeypatch)
+    root, codes = await start_and_read(config)
+    assert root != old_root
+    assert codes != bytes(4)
+    assert old_root not in [snapshots.check(path).state_root for path in snapshots.paths()]
+    assert await start_and_read(config) == (root, codes)
+    assert len(events(config, "result_discarded")) == (stored != "nothing")
+
+
+async def test_a_start_in_the_same_environment_keeps_its_checkpoint(tmp_path, monkeypatch):
+    config, _, _, root = await pause_after_call(tmp_path, monkeypatch, snapshot_every=1, earlier_calls=1)
+    assert await start_and_read(config) == (root, bytes(4))
+    assert events(config, "state_loaded")[-1]["source"] == "checkpoint"
+    assert not events(config, "result_discarded") + events(config, "result_kept")
+
+
+async def test_a_node_keeps_a_result_that_it_cannot_reach_from_an_earlier_state(tmp_path, monkeypatch):
+    config, snapshots, height, root = await pause_after_call(tmp_path, monkeypatch, snapshot_every=1, earlier_calls=1)
+    for path in snapshots.paths()[1:]:
+        path.unlink()
+    change_library(monkeypatch)
+    assert await start_and_read(config) == (root, bytes(4))
+    assert [line["height"] for line in events(config, "result_kept")] == [height]
