@@ -20,6 +20,7 @@ from tests.cli.commands import Done, environment
 from tests.polling import wait_until
 
 TIMEOUT_S = 90
+_SHOWN_LINES = 30
 CASH = "EUR@BANK"
 KEEPER = ("--role", "bank", "--role", "depository", "--register", "BANK")
 
@@ -130,6 +131,9 @@ def market_in(home: Path) -> Iterator[Market]:
             for node in market.nodes.values():
                 node.kill()
                 node.wait()
+            for path in (home / f"{name}.out" for name in market.nodes):
+                if path.exists():  # Pytest shows this if the test has failed.
+                    print(f"--- {path.name}", *path.read_text(errors="replace").splitlines()[-_SHOWN_LINES:], sep="\n")
             for reserve in home.glob("*/nodes/*/reserve"):  # Pytest keeps its folders, and each of these has 64 MiB.
                 reserve.unlink()
 

@@ -265,7 +265,7 @@ def test_verify_names_the_release_for_a_block_whose_result_needs_python_3_11(mar
 @pytest.mark.usefixtures("new_interpreters")
 def test_a_network_whose_calls_need_python_3_11_moves_from_later_snapshots(market):
     release = environment_of(program_of("fe8463c5", python=(python := find_python_3_11())))
-    found_in_release(market, "ABCD", write(market.home / "first.py", QUOTING), python, release, snapshot_every=4)
+    found_in_release(market, "ABCD", write(market.home / "first.py", QUOTING), python, release, snapshot_every=1)
 
     def share(heads, name="B"):
         return market.at(name, "application", "call", "share", f"heads={heads}", "--by", name)["height"]
@@ -274,6 +274,7 @@ def test_a_network_whose_calls_need_python_3_11_moves_from_later_snapshots(marke
         folders = [market.folder(name) / "snapshots" for name in names]
         while not all(any(int(path.stem) > height for path in each.glob("*.snapshot")) for each in folders):
             share(4)
+        share(4)  # A node offers only the snapshots below its newest block.
 
     def move(name):
         market.stop(name)
@@ -298,12 +299,17 @@ def test_a_network_whose_calls_need_python_3_11_moves_from_later_snapshots(marke
     assert market.nodes["D"].wait(TIMEOUT_S) != 0
     begin_at_snapshot("D")
 
-    await_snapshots("C", share(4))
+    await_snapshots("BC", share(4))
     move("C")
     market.healthy("C")
     # Two nodes run each release, so the network pauses after this call until a third has moved.
     market.tried("B", "application", "call", "share", "heads=0", "--by", "B", "--timeout", 3)
-    move("B")
+    wait_until(lambda: "block_refused" in market.said("C"))
+    move("C")  # A restart makes the nodes compare their roots. That may stop A and B, but neither C nor D.
+    wait_until(lambda: "block_refused" in market.said("C") or market.nodes["B"].poll())
+    market.nodes["B"].terminate()
+    market.nodes["B"].wait(TIMEOUT_S)
+    market.start("B")  # If the call's block is final, B has a snapshot with the result of Python 3.11.
     market.tried("B", "node", "status", "--wait", TIMEOUT_S)  # Until A has stopped, B reports that its root differs.
     await_snapshots("BCD", share(4))
 
