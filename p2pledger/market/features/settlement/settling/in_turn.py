@@ -127,7 +127,8 @@ def retry_queued(
             return cost
         unschedule(books, row.due_ms, DueKind(row.due_kind), identifier)
         books.put(InstructionRow, identifier, due := replace(row, due_ms=due_ms))
-        if block.has(Gate.CLOSURES_KEEP_RANK) and market is None and is_postponed(books, block, identifier, due):
+        keeps_rank = block.has(Gate.CLOSURES_KEEP_RANK) and not is_netted(books, row.calendar)
+        if keeps_rank and is_postponed(books, block, identifier, due):
             enqueue(books, block, identifier, due)  # Its day was closed after its turn had taken it off the lists.
             return 1
         return _attempt(settle, books, block, identifier, due_ms)
