@@ -2,7 +2,7 @@
 
     kind        example                      a test can notice it only where
     boundary    a < b     ->  a <= b         a equals b
-    clause      a and b   ->  a              b is false
+    clause      a and b   ->  a              b is false; or b is the result, and not True
     branch      if a:     ->  if False:      a is true
     filter      for x in y if a  ->  no if   a is false
     term        a + b     ->  a              b is not zero or empty
@@ -87,6 +87,11 @@ class Probes:
             self.triggered.add(number)
         return value
 
+    def other_value(self, number, forced, value):
+        if value is not forced:
+            self.triggered.add(number)
+        return value
+
     def left(self, number, value):
         self._left[number] = value
         return value
@@ -119,14 +124,19 @@ def _pick(nodes, index):
     return ast.Subscript(ast.Tuple(nodes), ast.Constant(index))
 
 
-def _force(slot, kind, value):
+def _force(slot, kind, value, *, is_result=False):
+    """Replace a condition by ``value``. If it ``is_result``, its caller sees more than its truth."""
     node = slot.get()
+
+    def probe_value(number):
+        slot.set(_probe_call("other_value", [number, value], slot.get()))
+
     return _Site(
         node.lineno,
         kind,
         lambda: f"`{ast.unparse(node)}` is always {value}",
         lambda: slot.set(_pick([node, ast.Constant(value)], 1)),
-        _probe_truth(slot, not value),
+        probe_value if is_result else _probe_truth(slot, not value),
     )
 
 
@@ -196,9 +206,12 @@ def _own_sites(slot) -> Iterator[_Site]:
                 if type(comparison) in _OTHER_BOUNDARY:
                     yield _move_boundary(node, index)
         case ast.BoolOp():
+            is_condition = slot.field in ("test", "ifs") or isinstance(slot.parent, ast.BoolOp | ast.UnaryOp)
             for index, clause in enumerate(node.values):
                 if _under_newest_rules(clause) is None and not _is_literal(clause):
-                    yield _force(_Slot(node, "values", index), "clause", isinstance(node.op, ast.And))
+                    is_result = not is_condition and clause is node.values[-1]
+                    forced = isinstance(node.op, ast.And)
+                    yield _force(_Slot(node, "values", index), "clause", forced, is_result=is_result)
         case ast.If() | ast.IfExp() if _under_newest_rules(node.test) is None:
             yield _force(_Slot(node, "test"), "branch", False)
             if isinstance(node, ast.IfExp):

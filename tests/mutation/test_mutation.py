@@ -78,8 +78,11 @@ def count_down(number):
 
 def may_pay(amount):
     return 0 < amount and amount != 13
+
+def name_of(account):
+    return account and account.upper()
 """
-TESTS = """from rules import Account, count_down, fee, may_pay
+TESTS = """from rules import Account, count_down, fee, may_pay, name_of
 
 def test_cover():
     assert Account().is_covered
@@ -93,6 +96,9 @@ def test_count_down():
 
 def test_may_pay():
     assert not may_pay(13)
+
+def test_name():
+    assert name_of("a") == "A"
 """
 RUN = """
 import sys
@@ -127,13 +133,15 @@ def test_a_run_tells_failures_and_loops_from_survivors(tmp_path):
         "`0 < amount` is always True: no test triggers it",
         "`amount != 13` is always True: test_rules.py::test_may_pay fails",
         "`0 < amount` uses <=: no test triggers it",
+        "`account` is always True: no test triggers it",
+        "`account.upper()` is always True: test_rules.py::test_name fails",
     ]
     assert "rules.py:13: limit: `min(amount, 10)` lacks `amount` [passes 1 of 1 tests]" in result.stdout
 
 
 @pytest.mark.slow
 def test_only_a_changed_test_file_is_recorded_again_and_it_must_pass(tmp_path):
-    assert "Recording the triggers of 4 tests" in run_in(tmp_path, TESTS).stdout
+    assert "Recording the triggers of 5 tests" in run_in(tmp_path, TESTS).stdout
     assert "Recording" not in run_in(tmp_path, TESTS).stdout
     result = run_in(tmp_path, TESTS.replace("== 10", "== 11"))
     assert result.returncode == 1
