@@ -9,10 +9,12 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.exemptions import PastExemption
 from p2pledger.market.features.settlement.fails import collection
 from p2pledger.market.features.settlement.fails.blame import CoverCheck
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus, mandate_id
+from p2pledger.market.features.settlement.fails.pricing import reference_price
 from p2pledger.market.features.settlement.fails.totals import total_owed
 from p2pledger.market.features.settlement.lifecycle import retention
 from p2pledger.market.holdings.due import DueKind
@@ -32,6 +34,7 @@ from tests.market.features.corporate_actions.reorganising import (
     outturn,
     reorganise,
     terms_of,
+    with_outturns,
 )
 from tests.market.features.settlement.denials import deny
 from tests.market.features.settlement.fails import ALICE, BOB, CSDC, DAVE, RULES, SSE, mandate, price, run, sold
@@ -234,6 +237,17 @@ def test_a_split_after_a_late_match_does_not_change_a_corrected_penalty():
     reorganise(world, MANDATORY["split"])
     world.do(CorrectValue(SSE, asset_text(SHARE), TODAY, "60", "typing error"), "sse")
     assert owed(world, world.now_ms + 1_000) == [(ALICE, BOB, 600)]
+
+
+@pytest.mark.parametrize(("merger", "is_shared"), [("none", True), ("announced", False), ("done", False)])
+def test_the_tasks_of_a_block_share_a_price_only_if_no_corporate_action_can_change_it(merger, is_shared):
+    world = indebted(with_outturns(market()), "bob")
+    [(key, penalty)] = world.books.rows(Penalty)
+    if merger != "none":
+        (announce if merger == "announced" else reorganise)(world, MANDATORY["cash_merger"])
+    block = world.place
+    found = reference_price(world.books, block, require_calendar(world.books, "TARGET"), key[1:33], penalty)
+    assert (found, bool(block.prices)) == ((5_000, False), is_shared)
 
 
 # Collection

@@ -238,6 +238,19 @@ def test_a_search_does_not_try_a_group_that_lacks_its_own_trade():
     assert world.wait_until(world.now_ms + 1).due.cost == 1 + 2 * 4
 
 
+def test_a_locked_trade_that_fails_outside_the_hours_searches_for_no_group():
+    """Bob's sale would bring Alice bonds, but she lacks its price."""
+    world = opened()
+    trade(world, "bob", "alice", 10, 10**6)
+    locked = trade(world, "alice", "carol", 1_000, day=TODAY + 1)
+    world.do([lock(locked, "alice"), by_authority(power=Power.FREEZE, account=account("carol"))], *NAMES)
+    world.wait_until(at(TODAY + 1, 17))
+    assert (state(world, locked).reason, resolve_gridlock(world.books, world.place, locked, world.now_ms)) == (
+        "SBLO",
+        0,
+    )
+
+
 @pytest.mark.parametrize(("is_closed", "cost"), [(False, 4), (True, 0)])
 def test_no_group_is_sought_while_a_split_has_closed_the_register(is_closed, cost):
     """The broker's sale brings too little for its purchase. The search costs 4 for each gathered trade."""
