@@ -192,7 +192,10 @@ class _Positions:
             market.face_values.setdefault(asset_text(asset), Decimal(face_value))
 
     def _is_foreign(self, code: str) -> bool:
-        return is_valid_isin(code.partition("@")[0]) and not self._market.namesakes(code)
+        """Return whether the ledger lacks a security. A register that it does not have is an error instead."""
+        isin, _, register = code.partition("@")
+        is_misplaced = register not in self._market.keepers and self._market.has_asset(isin)
+        return is_valid_isin(isin) and not (is_misplaced or self._market.namesakes(code))
 
     async def _read_holding(self, row: Row) -> None:
         market, (party, code, quantity, amounts, is_template, money_fault) = self._market, row.data

@@ -52,9 +52,12 @@ _SETTINGS: Final = (
 _PER_ROW: Final = ("trade_date", "side", "quantity", "amount", "name")
 """The columns for which a draft offers no default."""
 _MAX_ASKED_CODES: Final = 3
+_MAX_ASKED_PROBLEMS: Final = 10
 _MAX_RUNS: Final = 6
 _USUAL_CYCLE: Final = "T+2"
 _PROPOSED: Final = "  # proposed"
+_QUESTION: Final = re.compile(r'= "\?"|^# Which |^# \S+ = ')
+"""Matches a line that asks for a meaning or offers a setting."""
 
 
 class Findings(Protocol):
@@ -214,7 +217,15 @@ class _Draft:
         for kind in dict.fromkeys((*format.values, *self._report.unknown)):
             if values := list(self._draft_values(kind)):
                 lines += _section(f"values.{kind}", values)
+        if not any(map(_QUESTION.search, lines)):
+            lines += self._draft_refusals()
         return "\n".join(lines) + "\n"
+
+    def _draft_refusals(self) -> Iterator[str]:
+        """Ask about the problems that no other question covers, so that a draft without questions passes its run."""
+        for group in self._report.problem_groups[:_MAX_ASKED_PROBLEMS]:
+            yield ""
+            yield escape_invisible(f"# What should be done about this problem? {group.examples[0]}")
 
     def _draft_preview(self) -> Iterator[str]:
         assuming = " and ".join(f"{name} {text}" for name, text in self._assumed.items() if not text.startswith("("))
@@ -277,7 +288,8 @@ class _Draft:
             yield f"# Which header gives the {' and the '.join(needed)}?"
         if "side" in needed:
             yield '# If all rows are purchases, or all are sales, give the side as "buy" or "sell" under [defaults].'
-        yield from _pairs(dict.fromkeys(self._asked, UNDECIDED))
+        for header, line in zip(self._asked, _pairs(dict.fromkeys(self._asked, UNDECIDED)), strict=True):
+            yield f"{line}  # {self._reasons[header]}" if header in self._reasons else line
         yield from self._answer(self._format.columns, self._given.columns)
 
     def _draft_values(self, kind: str) -> Iterator[str]:

@@ -36,8 +36,8 @@ WORDS_BY_ENCODING: Final = {
 """Everyday words of headers. Each appears only if its file is decoded with the right encoding."""
 
 QUANTITY: Final = re.compile(
-    r"quantit|\bqty|\bqte\b|\bshares?\b(?! class| name)|\bunits\b|\bshs\b|\bvolume?\b|nominal|\bpar\b|holding|position$"
-    r"|antal|anzahl|stuck|menge|bestand|anteile|cantidad|quantidade|titulos|\bmaara|liczba|ilosc|pocet"
+    r"quantit|\bqty|\bqte\b|\bshares?\b(?! class| name)|\bunits\b|\bshs\b|\bvol[uy]me?\b|nominal|\bpar\b|holding"
+    r"|position$|antal|anzahl|stuck|menge|bestand|anteile|cantidad|quantidade|titulos|\bmaara|liczba|ilosc|pocet"
     r"|数量|數量|股数|股數|份额|(?:股票|股份|证券)余额|持仓|口数|株数"
     r"|stueck|aantal|\bqtde?\b|\bqta\b|\btitres\b|\bparts\b|participaciones|\bacciones\b|\bazioni\b|wolumen|mnozstvi"
     r"|beholdning|innehav|\bkpl\b|(?:庫存|持有)股|수량|주식수|좌수"
@@ -82,7 +82,7 @@ PART_PRICE: Final = re.compile(r"(?:last|first) (?:fill|exec)")
 OTHER_PRICE: Final = re.compile(r"limit|\bstop|current|aktuell|actuel|委[托託]|指値|現在|終値|最新|주문|현재|종가")
 """Matches a price at which a row need not have traded: an order's limit, or a later quotation."""
 COST: Final = re.compile(
-    r"cost|\bbasis|average|\bavg|purchase|book|prev|change|limit|\bstop|strike|einstand|revient|成本|买入|保本|取得|委托"
+    r"cost|\bbasis|average|\bavg|purchase|book|prev|change|\bchg\b|limit|\bstop|strike|einstand|revient|成本|买入|保本|取得|委托"
     r"|kaufkurs|kaufpreis|kaufwert|vortag|\bpru\b|achat|veille|\bmedio\b|carico|\bcoste|\bcusto"
     r"|compra|aankoop|gemiddeld"
     r"|zakup|nabyci|sredni|anskaff|inkop|\bga[kv]\b|snitt|kostpris|hankinta|均價|参考|前日|매입|매수|평균|전일"

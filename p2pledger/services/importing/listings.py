@@ -1,8 +1,8 @@
 """Proposes what the ledger's instruments establish, for the draft of a mapping.
 
 They give the security of a ticker, a name or a national number, the column that has such codes, the currency of a
-shared sign such as ``$``, and the notation of a share's price. A file is never read so without a mapping, since a
-sender's ticker may mean another security than the ledger's.
+ticker or of a shared sign such as ``$``, and the notation of a share's price. Its registers give the calendar. A file
+is never read so without a mapping, since a sender's ticker may mean another security than the ledger's.
 """
 
 from __future__ import annotations
@@ -31,16 +31,44 @@ _MIN_KNOWN_SHARE: Final = 0.8
 
 async def propose_from_ledger(market: Market, staging: Staging) -> None:
     """Add to the proposals of the sheets of holdings and trades."""
+    for at, sheet in enumerate(staging.sheets):
+        sheet = _leave_out_foreign_registers(sheet, staging.registers.get(at, ()), market)
+        staging.sheets[at] = _add_calendar(sheet, market) if staging.lacks_calendar else sheet
     unknown = staging.unknown.get("instrument", {})
-    if not (unknown or staging.clues or any("skip" in sheet.proposed_settings for sheet in staging.sheets)):
+    leaves_out = any(not {"skip", "ignore"}.isdisjoint(sheet.proposed_settings) for sheet in staging.sheets)
+    if not (unknown or staging.clues or leaves_out):
         return
     listings = _Listings(market)
     await listings.load()
     for at, sheet in enumerate(staging.sheets):
-        if sheet.table in ("holdings", "trades"):
+        if sheet.table in ("holdings", "trades") or at in staging.clues:
             sheet = await listings.add_settings(sheet, staging.clues[at]) if at in staging.clues else sheet
             sheet = listings.add_securities(sheet, unknown, staging.clues.get(at))
             staging.sheets[at] = listings.keep_securities(sheet)
+
+
+def _leave_out_foreign_registers(sheet: Sheet, values: Collection[str], market: Market) -> Sheet:
+    """Leave out a custodian's own places of safekeeping. A security that is in several registers is then refused."""
+    header = next((header for header, meaning in sheet.columns.items() if meaning == "register"), "register")
+    if not values or header == "register" or any(normalise_value(text).upper() in market.keepers for text in values):
+        return sheet
+    reasons = {**sheet.reasons, header: "the ledger has none of these registers"}
+    return replace(sheet, proposals={**sheet.proposals, header: IGNORE}, reasons=reasons)
+
+
+def _add_calendar(sheet: Sheet, market: Market) -> Sheet:
+    """Propose the registers' calendar, if they have only one. The default will also apply to later files."""
+    securities = (asset for asset, line in market.assets.items() if line.kind == AssetKind.SECURITY)
+    names = {market.register_calendar(asset).name for asset in securities}
+    if sheet.table != "trades" or len(names) != 1:
+        return sheet
+    return _add_default(sheet, "calendar", names.pop(), "it is the calendar of every security on the ledger")
+
+
+def _add_default(sheet: Sheet, name: str, value: str, reason: str) -> Sheet:
+    defaults = {**sheet.proposed_settings.get("defaults", {}), name: value}
+    settings = {**sheet.proposed_settings, "defaults": defaults}
+    return replace(sheet, proposed_settings=settings, reasons={**sheet.reasons, f"defaults.{name}": reason})
 
 
 class _Listings:
@@ -48,6 +76,7 @@ class _Listings:
         self._market = market
         self._by_label: defaultdict[str, set[bytes]] = defaultdict(set)
         self._currencies: dict[bytes, str] = {}
+        self._tickers: dict[bytes, str] = {}
 
     async def load(self) -> None:
         await self._market.load_descriptions()
@@ -60,14 +89,16 @@ class _Listings:
             if description := await self._market.description(asset):
                 ticker, name = description.ticker, line.name
                 labels += [ticker, f"{ticker} {name}", f"{ticker} - {name}", f"{name} ({ticker})"]
-                self._currencies[asset] = description.currency
+                self._currencies[asset], self._tickers[asset] = description.currency, ticker.upper()
             for label in labels:
                 self._by_label[normalise_value(label).upper()].add(asset)
 
     def _find(self, text: str) -> bytes | None:
-        """Return the only security that a cell can mean."""
+        """Return the only security that a cell can mean. Stars at its end refer to a footnote."""
         code = normalise_value(text).upper()
-        found = self._market.namesakes(code) or list(self._by_label.get(code, ()))
+        found = self._market.namesakes(code) or list(
+            self._by_label.get(code) or self._by_label.get(code.rstrip("*"), ())
+        )
         return found[0] if len(found) == 1 else None
 
     def add_securities(self, sheet: Sheet, codes: Collection[str], clues: Clues | None) -> Sheet:
@@ -90,11 +121,13 @@ class _Listings:
 
     def keep_securities(self, sheet: Sheet) -> Sheet:
         """Do not skip a line without a quantity that names a security, as the ticker ``CASH`` may."""
-        if sheet.table != "holdings" or "skip" not in sheet.proposed_settings:
-            return sheet
-        rules = sheet.proposed_settings["skip"].items()
-        skip = {header: kept for header, names in rules if (kept := list(filterfalse(self._is_security, names)))}
-        return replace(sheet, proposed_settings={**sheet.proposed_settings, "skip": skip})
+        settings = dict(sheet.proposed_settings)
+        if "ignore" in settings:
+            settings["ignore"] = list(filterfalse(self._is_security, settings["ignore"])) or None
+        if sheet.table == "holdings" and "skip" in settings:
+            rules = ((header, list(filterfalse(self._is_security, x))) for header, x in settings["skip"].items())
+            settings["skip"] = {header: names for header, names in rules if names}
+        return replace(sheet, proposed_settings=settings)
 
     def _is_security(self, text: str) -> bool:
         return bool(self._by_label.get(normalise_value(text).upper()))
@@ -123,10 +156,12 @@ class _Listings:
             return sheet
         quotations = [await self._market.quotation(asset) for asset in assets]
         currencies = {each.currency for each in quotations}
+        has_no_pence = currencies.isdisjoint(PENCE_MARKETS.values())
+        is_listed = has_no_pence and {self._tickers.get(each) for each in assets} == set(map(str.upper, clues.tickers))
+        if len(currencies) == 1 and all(currencies) and (is_listed or currencies <= set(clues.possible_currencies)):
+            sheet = _add_default(sheet, "currency", min(currencies), "the ledger describes all these securities in it")
         settings: dict[str, Any] = dict(sheet.proposed_settings)
-        if len(currencies) == 1 and all(currencies) and currencies <= set(clues.possible_currencies):
-            settings["defaults"] = {**settings.get("defaults", {}), "currency": min(currencies)}
-        is_plainly_priced = all(currencies) and currencies.isdisjoint(PENCE_MARKETS.values())
+        is_plainly_priced = all(currencies) and has_no_pence
         if clues.lacks_amount and is_plainly_priced and all(each.quantity_type == UNITS for each in quotations):
             settings["price_type"] = PER_UNIT
         return replace(sheet, proposed_settings=settings)

@@ -100,12 +100,13 @@ def is_blank(text: str) -> bool:
 class Sample:
     """Some rows of a table, by column. Each property of a column is computed when it is first needed.
 
-    ``short_rows`` have too few cells to count among the ``rows``, as a note has.
+    ``short_rows`` have too few cells to count among the ``rows``, as a note has. ``lines`` are all that were given.
     """
 
     def __init__(self, rows: Sequence[Sequence[Cell]], format: Format) -> None:
         self.rows, self._format = rows, format
         self.short_rows: Sequence[Sequence[Cell]] = ()
+        self.lines = rows
         self._kinds: dict[int, Kind] = {}
         self._numbers: dict[int, list[Decimal] | None] = {}
 
@@ -114,7 +115,7 @@ class Sample:
         """Return a sample without totals, notes, repeated headers and the rows that the mapping skips."""
         body, short_rows = list[Sequence[Cell]](), list[Sequence[Cell]]()
         min_filled, rules = 2 if len(layout.names) < 5 else 3, SkipRules(layout, format)
-        for row in rows:
+        for row in (lines := list(rows)):
             texts = [text for cell in row if (text := text_in(cell))]
             if len(texts) > 1 and not TOTAL.fullmatch(texts[0].rstrip(":：")):
                 if not (_repeats_header(row, layout) or rules.match(row)):
@@ -122,6 +123,7 @@ class Sample:
         half_width = median_low(map(len, body)) / 2 if body else 0  # A narrower row belongs to a summary.
         sample = cls([row for row in body if len(row) > half_width], format)
         sample.short_rows = [*short_rows, *(row for row in body if len(row) <= half_width)]
+        sample.lines = lines
         return sample
 
     def select(self, are_kept: Iterable[object]) -> Sample:

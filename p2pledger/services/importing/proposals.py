@@ -22,6 +22,7 @@ from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import Cell, is_empty, match_value, normalise_value, possible_dates
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.products import MAX_FEE
 from p2pledger.services.importing.profiles import (
     Kind,
     Sample,
@@ -34,8 +35,9 @@ from p2pledger.services.importing.report import Sheet
 from p2pledger.services.importing.roles import Roles, read_entry
 from p2pledger.services.importing.saved_tables import decimal_marks
 from p2pledger.services.importing.staging import Clues
+from p2pledger.services.importing.stray_lines import find_cash_lines, find_notes
 from p2pledger.services.importing.table import Rows
-from p2pledger.services.importing.vocabulary import CHARGE, DESCRIBES, NET, NOT_LIVE, WORDS, key_of
+from p2pledger.services.importing.vocabulary import CHARGE, CURRENCY_CODES, DESCRIBES, NET, NOT_LIVE, WORDS, key_of
 from p2pledger.services.trade_amounts import price_rounding
 
 _SAMPLE_ROWS: Final = 1_000
@@ -153,10 +155,26 @@ class _Proposal:
         codes = {normalise_value(text).upper() for text in self._whole.values(at) if not read_isin(text)}
         paid_in = self._list_currencies()  # Without them, a ticker may be another market's namesake.
         untranslated = tuple(sorted(code for code in codes if paid_in and match_value(given, code) is None))
-        if not (shown or lacks_amount or rivals or untranslated):
+        tickers = self._list_tickers(at) if "currency" in layout.missing and not shown else frozenset()
+        if not (shown or lacks_amount or rivals or untranslated or tickers):
             return None
         traded = {given.get(text, text) for text in sample.values(at)}
-        return Clues(traded, rivals, shown, lacks_amount, untranslated, paid_in)
+        return Clues(traded, rivals, shown, lacks_amount, untranslated, paid_in, tickers)
+
+    def _list_tickers(self, instrument: int) -> frozenset[str]:
+        """Return the rows' tickers, if their prices give the payments at no rate and the table shows no currency.
+
+        A ticker names a listing, and so the currency of its price. An ISIN is traded in many.
+        """
+        layout, sample = self._layout, self._sample
+        is_priced = self._roles.is_unconverted or ("price" in layout.places and "amount" not in layout.places)
+        has_currency = any(self._whole.has_kind(at, Kind.CURRENCY) for at in range(len(layout.names)))
+        has_currency |= any(not CURRENCY_CODES.isdisjoint(re.findall(r"\w+", name)) for name in layout.names)
+        if not is_priced or has_currency or any(map(hints.RATE.search, self._words)):
+            return frozenset()
+        named = (at for at, words in enumerate(self._words) if hints.SECURITY_CODE.search(words) or at == instrument)
+        columns = (at for at in named if sample.kind(at) is not Kind.ISIN and all(sample.texts(at)))
+        return frozenset(next(map(sample.values, columns), ()))
 
     def _list_currencies(self) -> frozenset[str]:
         """Return the currencies that a column or the mapping states."""
@@ -189,7 +207,7 @@ class _Proposal:
     def _may_be_charge(self, at: int) -> bool:
         """Return whether a column is named like a charge, and is not about as large as the trades themselves."""
         if not hints.CHARGE.search(self._words[at]):
-            return False
+            return at in self._roles.found_charges
         grosses = next(iter(self._gross_amounts()), [])
         rows = zip(self._sums([at]), grosses, strict=False)
         return not (any(grosses) and all(2 * number >= gross for number, gross in rows))
@@ -198,7 +216,7 @@ class _Proposal:
         """Return whether a column cannot change what settles. ``is_confirmed``: the rows explain their payments."""
         words, layout, sample = self._words[at], self._layout, self._sample
         kind, values, missing = sample.kind(at), sample.values(at), layout.missing
-        if hints.STATE.search(words) or any(map(NOT_LIVE.match, values)):
+        if (hints.STATE.search(words) and not self._roles.has_fractions(at)) or any(map(NOT_LIVE.match, values)):
             return False
         if at == self._roles.side:
             return False
@@ -231,12 +249,21 @@ class _Proposal:
             is_further_price = bool(hints.PRICE.search(words)) and "price" in layout.places
             if is_further_price and "amount" in missing and not hints.OTHER_PRICE.search(words):
                 return False  # The price will give the payment, and nothing shows which of the two was paid.
-            return is_confirmed or is_further_price or self._repeats_amount(at) or self._is_unrelated(at)
+            is_explained = is_confirmed and not self._may_be_unnamed_charge(at)
+            return is_explained or is_further_price or self._repeats_amount(at) or self._is_unrelated(at)
         if kind is Kind.SIDE:
             return "side" not in missing
         if "side" in missing and hints.SIDE.search(words):
             return False
         return "instrument" not in missing or not self._may_name(at)
+
+    @exactly
+    def _may_be_unnamed_charge(self, at: int) -> bool:
+        """Return whether a column is as small as a fee, beside an amount that is not known to include the fees."""
+        amount = self._layout.places.get("amount")
+        if amount is None or not self._layout.headings[amount].is_assumed or hints.RATE.search(self._words[at]):
+            return False
+        return all(fee <= paid * MAX_FEE for fee, paid in zip(self._sums([at]), self._sums([amount]), strict=True))
 
     def _is_timestamp(self, at: int) -> bool:
         """Return whether a column has the moments of the trades, which no settlement date has."""
@@ -337,14 +364,14 @@ class _Proposal:
             rests = [abs(net - gross - accrued) for net, gross, accrued in zip(nets, grosses, interests, strict=True)]
             if any(nets) and _agree(rests, self._sums(charges)):
                 return True
-        return False
+        return self._roles.are_explained(charges)
 
     def judge_settings(self, meanings: dict[int, str]) -> dict[str, Any]:
         """Return the settings that the values prove, unless the mapping has them."""
         settings: dict[str, Any] = {"dates": self._find_date_order(), "decimal": self._find_decimal_mark()}
         if self._roles.table == "trades":
             settings |= self._judge_signs(meanings)
-            is_open = any(meanings.get(at) == UNDECIDED for at in self._roles.proposed) or any(
+            is_open = any(
                 meanings.get(at, UNDECIDED) == UNDECIDED and hints.IDENTIFIER.search(self._words[at])
                 for at in self._unknown
             )
@@ -358,9 +385,12 @@ class _Proposal:
             settings["values"] = words
         if isins := self._find_isins_in_names():
             settings["values"] = {**words, "instrument": isins}
-        if self._roles.table == "holdings" and (lines := self._find_lines_without_quantity()):
+        if self._roles.table == "holdings" and (lines := find_cash_lines(self._whole, self._layout, self._format)):
             settings["skip"] = lines
-            self.reasons |= {f"skip.{header}": "these lines have no quantity" for header in lines}
+            self.reasons |= {f"skip.{header}": "these lines are cash, or have no quantity" for header in lines}
+        if not self._format.ignore and (notes := find_notes(self._whole.lines, self._layout)):
+            settings["ignore"] = notes
+            self.reasons["ignore"] = "these lines above or below the rows have no numbers"
         if unfilled := {self._layout.label(at): texts for at, texts in self._roles.unfilled.items()}:
             settings["skip"] = unfilled
             self.reasons |= {f"skip.{header}": "these orders have not traded" for header in unfilled}
@@ -392,21 +422,6 @@ class _Proposal:
         names = () if at is None else sorted(text for text in self._sample.values(at) if " " in text)
         found = {name: [*filter(read_isin, re.findall(r"\w+", name))] for name in names}
         return {name: isins[0] for name, isins in found.items() if len(isins) == 1}
-
-    def _find_lines_without_quantity(self) -> dict[str, list[str]]:
-        """Return the rule that skips lines such as ``Cash`` by name. A security that loses its quantity is refused."""
-        places = self._layout.places
-        if not places.keys() >= {"instrument", "quantity"}:
-            return {}
-        rows = list(zip(self._whole.texts(places["instrument"]), self._whole.texts(places["quantity"]), strict=True))
-        short = Sample(self._whole.short_rows, self._format)
-        lines = zip(short.texts(places["instrument"]), short.texts(places["quantity"]), strict=True)
-        rows += [(name, quantity) for name, quantity in lines if hints.CASH_LINE.search(hints.words_of(name))]
-        counted = {code for code, quantity in rows if read_isin(code) or any(map(str.isdecimal, quantity))}
-        # In a mapping, a name with a footnote's star would also match every security that begins so.
-        names = sorted({code for code, _ in rows} - counted)
-        names = [name for name in names if not any(match_value({name: SKIP}, code) for code in counted)]
-        return {self._layout.label(places["instrument"]): names} if names else {}
 
     def _find_date_order(self) -> str:
         """Return the order that other rows or columns prove, if the dates that are read leave it open."""

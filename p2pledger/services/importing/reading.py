@@ -222,7 +222,7 @@ class _Reader:
             collector.collect(chain(((line, row, "") for line, row in lines[at + 1 :]), rest))
         sample = Sample.of_body(collector.rows, layout, self._format)
         columns = {name: UNDECIDED for name in layout.names if name and not name[0].isdecimal()}
-        self._staging.sheets.append(propose(replace(sheet, columns=columns), layout, sample, self._format)[0])
+        self._staging.sheets.append(self._propose(replace(sheet, columns=columns), layout, sample))
         self._staging.problem(source, 0, "", cause)
 
     def _check_cover(self, source: int, lines: _Lines) -> None:
@@ -285,12 +285,19 @@ class _Reader:
         preview = preview_cells(layout.table, shown)
         is_in_doubt = len(preview) < min(table.count, 3) or source in self._staging.order_numbers
         if self._staging.problem_count > problem_count or is_in_doubt:
-            summary, clues = propose(summary, layout, Sample.of_body(collector.rows, layout, format), format)
-            if clues:
-                self._staging.clues[len(self._staging.sheets)] = clues
+            summary = self._propose(summary, layout, Sample.of_body(collector.rows, layout, format))
+        if "register" in layout.places and layout.table != "instruments":
+            self._staging.registers[len(self._staging.sheets)] = profile.values(layout.places["register"])
         accounts = profile.values(layout.places["party"]) if "party" in layout.places else set()
         account = accounts.pop() if len(accounts) == 1 else ""
         self._staging.sheets.append(replace(summary, preview=preview, account=account))
+
+    def _propose(self, sheet: Sheet, layout: Layout, sample: Sample) -> Sheet:
+        """Return the next sheet with its proposals, and keep its questions for the ledger."""
+        sheet, clues = propose(sheet, layout, sample, self._format)
+        if clues:
+            self._staging.clues[len(self._staging.sheets)] = clues
+        return sheet
 
     def _on_page(self) -> None:
         self._count += PAGE
@@ -301,10 +308,16 @@ class _Reader:
         required = {
             at: column for name, at in layout.places.items() if (column := COLUMNS[layout.table][name]).is_required
         }
+        above: Sequence[Cell] = ()
         for line, row in titles:
+            # A summary has a narrower header of its own.
+            is_summary = (
+                sum(map(bool, row)) <= _count_words(above) == sum(map(bool, above)) < _count_words(layout.names)
+            )
+            above = row
             if (other := Layout(row[:_MAX_HEADER_CELLS], self._format)).score[0] > 1 and not other.missing:
                 self._staging.problem(source, line, "", "a second table begins below. Give each its own file or sheet")
-            elif not layout.missing and all(
+            elif not (layout.missing or is_summary) and all(
                 at < len(row) and _could_be(each, row[at]) for at, each in required.items()
             ):
                 cause = f"it looks like a row of {layout.table}, but is above the header"

@@ -7,9 +7,11 @@ hints choose among the columns that fit. Where two columns fit and differ, none 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import replace
+from decimal import Decimal
 from itertools import product
+from typing import Final
 
 from p2pledger.primitives.decimals import EXACT
 from p2pledger.services.importing import hints
@@ -17,8 +19,9 @@ from p2pledger.services.importing.cells import match_value, possible_dates
 from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, IGNORE, NET_AMOUNT, UNDECIDED, Format
-from p2pledger.services.importing.products import Products
+from p2pledger.services.importing.products import EXACT_ROWS, Products, are_exchange_rates, is_contract_size
 from p2pledger.services.importing.profiles import Kind, Sample, find_contradictions, is_blank, read_side
+from p2pledger.services.importing.repeats import find_running_totals, has_summaries
 from p2pledger.services.importing.vocabulary import (
     CHARGE,
     CLASSIFIER,
@@ -29,6 +32,13 @@ from p2pledger.services.importing.vocabulary import (
     WORDS,
     key_of,
 )
+
+_MAX_SEARCHED_COLUMNS: Final = 40
+"""Bounds the searches that try all combinations of columns."""
+
+
+def _is_whole(number: Decimal) -> bool:
+    return number == EXACT.to_integral_value(number)
 
 
 def read_entry(text: str, format: Format) -> str:
@@ -46,11 +56,12 @@ class Roles:
     ``side`` is the column that speaks of buying and selling, even if the mapping says that the table lists holdings.
     ``is_unconverted``: each trade's amount is quantity times price, with or without its charges, at no rate.
     ``unfilled`` has the quantities of the orders that have not traded, by their column. ``reasons`` explains proposals.
-    ``fill_status`` is the column of statuses of a list of orders that is read by its fills.
+    ``fill_status`` is the column of statuses of a list of orders that is read by its fills. ``found_charges`` are the
+    columns that explain the amounts, whatever their headers.
     """
 
     def __init__(self, layout: Layout, sample: Sample, format: Format) -> None:
-        self.sample, self._format = sample, format
+        self.sample, self._whole, self._format = sample, sample, format
         self._words = [hints.words_of(name) for name in layout.names]
         self._layout = Layout(layout.names, replace(format, table="trades"), table="trades")
         self._meanings = [each.meaning for each in self._layout.headings]
@@ -59,6 +70,7 @@ class Roles:
         self.unfilled: dict[int, list[str]] = {}
         self.fill_status: int | None = None
         self.reasons: dict[int, str] = {}
+        self.found_charges: tuple[int, ...] = ()
         self.is_unconverted = False
         self.side = side = self._find_side()
         self.table = format.table or self._choose_table(layout, side)
@@ -72,11 +84,27 @@ class Roles:
         self._meanings = [each.meaning for each in self._layout.headings]
         for at in self._layout.unnamed:
             self._meanings[at] = UNDECIDED
-        self._release(find_contradictions(self._layout, self.table, sample))
+        self._release(self._find_misnamed())
         if self.table == "trades":
             self._propose_for_trades(side)
         else:
             self._propose_for_holdings()
+        self._ask_about_summaries()
+
+    def _ask_about_summaries(self) -> None:
+        """Ask about a column that tells a position from its lots, or an order from its fills. Both would be booked."""
+        within = self._having("party", "instrument", "side", "trade_date")
+        unknown = [at for at in self._free(Kind.TEXT) if self._meanings[at] == UNDECIDED]
+        for at, quantity in product(unknown, self._having("quantity")) if self._having("instrument") else ():
+            if has_summaries(self.sample, at, quantity, within, are_positions=self.table == "holdings"):
+                self.proposed[at] = UNDECIDED
+                self.reasons[at] = "the rows with one of its words may repeat those with another. If so, skip them"
+
+    def _find_misnamed(self) -> list[int]:
+        """Return the columns whose values refute their header. An empty one has the meaning of its namesakes."""
+        refuted = list(find_contradictions(self._layout, self.table, self.sample))
+        headers = {self._words[at] for at in refuted}
+        return refuted + [at for at, words in enumerate(self._words) if words in headers and self.sample.is_empty(at)]
 
     def _choose_table(self, layout: Layout, side: int | None) -> str:
         may_be_trades = layout.table == "holdings" and any(each.meaning == UNDECIDED for each in layout.headings)
@@ -87,6 +115,7 @@ class Roles:
             return "trades"
         counts = [at for at in self._hinted(hints.QUANTITY, range(len(self._words))) if self._is_number(at)]
         counts = counts or [at for name, at in layout.places.items() if name == "quantity"]
+        counts = counts or [count for count, _ in self._find_unnamed_factors()]
         if not counts:
             return layout.table * ("table" not in layout.missing)
         events = [at for at in dates if not hints.OTHER_DATE.search(self._words[at])]
@@ -95,12 +124,21 @@ class Roles:
         moved = (*counts, *self._having("amount"))
         if events and any(each < 0 for at in moved for each in self.sample.numbers(at) or ()):
             return "trades"
+        if events and any(self._moves_against(at, counts[0]) for at in self._find_payments()):
+            return "trades"
         is_dated, has_counterparty = any(map(self._may_date_trades, events)), "counterparty" in self._format.defaults
         if is_dated and has_counterparty:
             return "trades"
         if is_dated or (events and (has_counterparty or len(self.sample.rows) < 2)):
             return "trades" * ("side" in layout.places and "table" not in layout.missing)
         return "holdings"
+
+    def _moves_against(self, amount: int, quantity: int) -> bool:
+        """Return whether a column pays for the units in each row, as no position's value does."""
+        rows = zip(self.sample.numbers(amount) or (), self.sample.numbers(quantity) or (), strict=False)
+        products = self._products()
+        is_product = any(products.fits(quantity, at, amount) for at in self._having("price") or self._free(Kind.NUMBER))
+        return is_product and all(paid < 0 < count for paid, count in rows if count)
 
     def _may_date_trades(self, at: int) -> bool:
         heading = self._layout.headings[at]
@@ -111,15 +149,18 @@ class Roles:
         """Return the column that tells purchases from sales. One that does so in a single word is preferred."""
         ranks, counts = {}, [self.sample.texts(at) for at in self._having("quantity")]
         row_count = sum(not is_blank(text) for text in counts[0]) if counts else len(self.sample.rows)
+        has_dates = bool(self._having("trade_date") or self._free(Kind.DATE))  # Positions may have analysts' ratings.
         for at, meaning in enumerate(self._meanings):
             if self._layout.headings[at].is_mapped:
                 if meaning == "side":
                     return at
             elif meaning in ("side", "kind", "action", UNDECIDED, DESCRIBES):
                 is_hinted = meaning in ("side", "kind", "action") or bool(hints.SIDE.search(self._words[at]))
-                entries = [text for text in self.sample.texts(at) if is_hinted or len(text) > 1]
+                has_letters = is_hinted or (has_dates and set(map(read_side, self.sample.texts(at))) == {"buy", "sell"})
+                entries = [text for text in self.sample.texts(at) if has_letters or len(text) > 1]
                 sides = [text for text in entries if self._may_be_trade(text, is_hinted=is_hinted)]
-                if sides and (is_hinted or 2 * len(sides) > row_count):
+                has_both = len({read_entry(text, self._format) for text in sides if " " not in text}) > 1
+                if sides and (is_hinted or (has_both and has_dates) or 2 * len(sides) > row_count):
                     plain = sum(not hints.OPEN_OR_CLOSE.search(text) for text in sides)
                     filled = sum(map(bool, entries))
                     ranks[at] = (is_hinted, plain, meaning == "side", -max(map(len, sides)), filled)
@@ -150,12 +191,16 @@ class Roles:
         self._propose_dates()
         self._propose_reference()
         self._propose_parties()
+        self._replace_running_totals()
+        self._find_charges()
         quantity, price = self._propose_quantity_and_price()
         for at in self._hinted(hints.INTEREST, self._free(Kind.NUMBER))[:1] * (not self._having("accrued_interest")):
             self._assign("accrued_interest", at)
         amount = self._propose_amount(quantity, price)
         self.is_unconverted = self._products().is_unconverted(quantity, price, amount)
         self._propose_currencies(self._single(self._find_payments()) if amount is None else amount, price)
+        if quantity is not None and price is not None and amount is not None:
+            self._leave_out_foreign_price(quantity, price, amount)
         if not self._having("status"):
             states = self._hinted(hints.STATE, self._free(Kind.TEXT))
             self._assign("status", self._single([at for at in states if self._has_words(at, "status")]))
@@ -169,16 +214,107 @@ class Roles:
         self._propose_instrument()
         self._propose_parties()
         quantity, price = self._propose_quantity_and_price()
-        if quantity is None or price is None:
+        if quantity is None:
             return
-        products = self._products()  # A value that needs an exchange rate cannot check the quantity.
-        if not self._having("market_value"):
-            values = [at for at in self._free(Kind.NUMBER) if not hints.COST.search(self._words[at])]
-            values = [at for at in values if products.fits(quantity, price, at)]
-            values = [at for at in values if not products.is_converted(quantity, price, at)]
-            exact = [at for at in values if products.is_exact(quantity, price, at)]
-            self._assign("market_value", next(iter(exact or values), None))
-        self._release(at for at in self._having("market_value") if products.is_converted(quantity, price, at))
+        if price is not None:
+            self._propose_market_value(quantity, price)
+        elif (value := self._find_value()) is not None:
+            rows = zip(self.sample.numbers(value) or (), self.sample.numbers(quantity) or (), strict=False)
+            if any(worth < 0 < count for worth, count in rows):
+                self.proposed[value] = UNDECIDED
+                self.reasons[value] = "it is negative where the quantity is not, so that position may be short"
+
+    def _find_value(self) -> int | None:
+        """Return the largest of the columns that are named like a position's present value."""
+        values = [at for at in self._find_payments() if not hints.COST.search(self._words[at])]
+        return max(self._having("market_value") or values, key=self._products().size, default=None)
+
+    def _propose_market_value(self, quantity: int, price: int) -> None:
+        """Let the import check each quantity by a value. That is left out only if the draft can explain every row.
+
+        A value that merely fails to fit must not be ignored: its rows may count contracts or lots, or be short.
+        """
+        products, named = self._products(), self._find_value()
+        others = [] if self._having("market_value") else self._free(Kind.NUMBER)
+        values = [at for at in others if products.fits(quantity, price, at)]
+        values += [] if named is None else [named]
+        ratios = {at: products.find_ratios(quantity, price, at) for at in values}
+        ranks = {
+            at: (sum(each != 1 for each in found.values()), not products.is_exact(quantity, price, at), at != named)
+            for at, found in ratios.items()
+            if any(found.values())
+        }
+        if (best := min(ranks, key=ranks.__getitem__, default=None)) is None:
+            return
+        if ranks[best][0] and (reason := self._explain_ratios(ratios[best], quantity, best)):
+            self.reasons[best] = reason
+            self._release([best])
+        else:
+            self._assign("market_value", best)
+
+    def _explain_ratios(self, ratios: dict[int, Decimal], quantity: int, value: int) -> str:
+        """Return why a column of values differs from quantity times price, although the quantities are right."""
+        codes = next((self.sample.texts(at) for at in self._having("instrument")), None)
+        options = {
+            at for at in ratios if codes and hints.OPTION_NAME.search(codes[at]) and is_contract_size(ratios[at])
+        }
+        ratios = {at: ratio for at, ratio in ratios.items() if at not in options}
+        if all(ratio == 1 for ratio in ratios.values()):
+            return "it confirms the quantities, but those of options at 100 shares for each contract"
+        products = self._products()
+        prices = (at for at in self._free(Kind.NUMBER) if at != value)
+        if any(set(products.find_ratios(quantity, at, value).values()) == {1} for at in prices):
+            return "it is the quantity times another price"
+        columns = [*self._having("currency", "price_currency"), *self._free(Kind.CURRENCY)]
+        currencies = [self.sample.texts(at) for at in columns] or [[""] * len(self.sample.rows)]
+        shown = CURRENCY_CODES.intersection(re.findall(r"\w+", self._layout.names[value]))
+        shows_several = len(shown.union(*map(self.sample.values, columns))) > 1
+        has_rates = any(are_exchange_rates(ratios, each, shows_several=shows_several) for each in currencies)
+        if has_rates or products.are_at_stated_rates(ratios):
+            return "it is quantity times price in another currency"
+        return ""
+
+    def _replace_running_totals(self) -> None:
+        """Leave out the running totals of units and cash. A header of a quantity or an amount passes to their steps."""
+        numbers = [*self._having("quantity", "amount"), *self._free(Kind.NUMBER)]
+        numbers = [at for at in numbers[:_MAX_SEARCHED_COLUMNS] if at not in self._charges()]
+        totals = [at for at in numbers if not self._layout.headings[at].is_mapped]
+        accounts, securities = self._having("party"), self._having("instrument")
+        of_units = find_running_totals(self.sample, totals, numbers, (*accounts, *securities))
+        of_cash = find_running_totals(self._whole, totals, numbers, accounts)
+        counts = [*self._having("quantity"), *self._hinted(hints.QUANTITY, numbers)]
+        amounts = [*self._having("amount"), *self._find_payments()]
+        for total, step in (of_cash | of_units).items():
+            self._meanings[total] = self.proposed[total] = IGNORE
+            self.reasons[total] = "it is a running total"
+            for meaning, named in (("quantity", counts), ("amount", amounts)):
+                if set(named) == {total} and step not in (*counts, *amounts):
+                    self._assign(meaning, step)
+                    self.reasons[step] = "it is the change of a running total"
+
+    def _find_charges(self) -> None:
+        """Find the columns by which some amount differs from quantity times price, although no header names them."""
+        numbers, products = self._free(Kind.NUMBER)[:_MAX_SEARCHED_COLUMNS], self._products()
+        counts, prices = self._find_named_factors()
+        amounts = [*self._having("amount"), *filter(self._may_be_payment, numbers)]
+        triples = [each for each in product(counts, prices, amounts) if len(set(each)) == len(each)]
+        if any(products.is_exact(*each) and products.includes_charges(*each) for each in triples):
+            return
+        others = hints.RESULT, hints.RATE, hints.QUANTITY, hints.PRICE, hints.IDENTIFIER
+        candidates = [at for at in numbers if not any(each.search(self._words[at]) for each in others)]
+        candidates = [at for at in candidates if at not in self._charges()]
+        self.found_charges = next(filter(None, (products.find_charges(*each, candidates) for each in triples)), ())
+
+    def _leave_out_foreign_price(self, quantity: int, price: int, amount: int) -> None:
+        """Leave out a price whose currency no column states, if the rates confirm it and the amount has its own."""
+        is_own = self._currency_of(amount, self._having("currency")) is not None or self._names_currency(amount)
+        if not is_own or self._having("price_currency") or self._layout.headings[price].is_mapped:
+            return
+        products = self._products()
+        if products.is_converted(quantity, price, amount) and not self._names_currency(price):
+            if products.are_all_exact(quantity, price, amount):
+                self.proposed |= dict.fromkeys((price, *self._rates()), IGNORE)
+                self.reasons[price] = "it gives the amounts at the exchange rates, but its currency is not stated"
 
     def _propose_fills(self) -> None:
         """Read a list of orders by its fills, if exactly the orders with the status ``Filled`` have one.
@@ -297,9 +433,10 @@ class Roles:
 
     def has_fractions(self, at: int) -> bool:
         """Return whether a column has numbers with decimals, which identify nothing."""
-        return any(each != EXACT.to_integral_value(each) for each in self.sample.numbers(at) or ())
+        return not all(map(_is_whole, self.sample.numbers(at) or ()))
 
-    def _propose_quantity_and_price(self) -> tuple[int | None, int | None]:
+    def _find_named_factors(self) -> tuple[list[int], list[int]]:
+        """Return the columns whose headers suggest the quantity, and those that suggest the price."""
         numbers = self._free(Kind.NUMBER)
         prices = [at for at in self._hinted(hints.PRICE, numbers) if not hints.RATE.search(self._words[at])]
         counts = [at for at in self._hinted(hints.QUANTITY, numbers) if at not in prices]
@@ -308,12 +445,29 @@ class Roles:
         other_price = hints.COST if self.table == "holdings" else hints.OTHER_PRICE
         prices = [at for at in prices if not other_price.search(self._words[at])]
         prices = [at for at in prices if not hints.PART_PRICE.search(self._words[at])]
-        counts, prices = self._having("quantity") or counts, self._having("price") or prices
-        pairs = self._find_factors(counts or numbers * bool(prices), prices or numbers * bool(counts))
+        return self._having("quantity") or counts, self._having("price") or prices
+
+    def _find_unnamed_factors(self) -> list[tuple[int, int]]:
+        """Return the factors of a product without hints. The quantity is whole in each row, and the price in none."""
+        numbers = [at for at in range(len(self._words)) if self._is_number(at) and len(self.sample.values(at)) > 1]
+        counts = [
+            at for at in numbers if not (self.has_fractions(at) or hints.PART_OF_QUANTITY.search(self._words[at]))
+        ]
+        prices = [at for at in numbers if not any(each and _is_whole(each) for each in self.sample.numbers(at) or ())]
+        return self._find_factors(counts, prices, is_exact=True) if len(numbers) <= _MAX_SEARCHED_COLUMNS else []
+
+    def _propose_quantity_and_price(self) -> tuple[int | None, int | None]:
+        numbers, (counts, prices) = self._free(Kind.NUMBER), self._find_named_factors()
+        if counts or prices:
+            pairs = self._find_factors(counts or numbers, prices or numbers)
+        else:
+            pairs = self._find_unnamed_factors()
+        if self.table == "holdings" and (value := self._find_value()) is not None:
+            pairs = self._prefer_present_prices(pairs, counts, prices, value)
         quantity = self._single([count for count, _ in pairs] or counts)
         if quantity is not None and not pairs and quantity not in self._having("quantity"):
             others = [at for at in numbers if at not in self._rates()]
-            if rivals := self._find_factors(others, prices, is_exact=True):
+            if rivals := self._find_factors(others, prices):
                 self.proposed |= dict.fromkeys((*counts, *(count for count, _ in rivals)), UNDECIDED)
             if rivals or self._is_exceeded(quantity):
                 quantity = None
@@ -327,14 +481,34 @@ class Roles:
         self._assign("price", price)
         return quantity, price
 
+    def _prefer_present_prices(
+        self, pairs: list[tuple[int, int]], counts: Sequence[int], prices: Sequence[int], value: int
+    ) -> list[tuple[int, int]]:
+        """Return the factors that give most positions' values. Others give their costs, gains or incomes.
+
+        Half of the rows are enough to show the price, so that the import refuses the rest.
+        """
+        products, free = self._products(), self._free(Kind.NUMBER) * all(map(self._is_number, prices))
+        for candidates in (pairs, list(product(counts, free))):
+            rows = {each: products.count_exact(*each, value) for each in candidates if len({*each, value}) == 3}
+            most = max(rows.values(), default=0)
+            if 2 * most >= min(len(self.sample.rows), EXACT_ROWS):
+                return [each for each, count in rows.items() if count == most]
+        return pairs
+
     def _find_factors(
         self, counts: Iterable[int], prices: Iterable[int], *, is_exact: bool = False
     ) -> list[tuple[int, int]]:
-        """Return the quantities and prices whose product is another column. An exact pair refutes a near one."""
+        """Return the quantities and prices whose product is another column.
+
+        An exact pair refutes a near one, and a quantity that more rows confirm refutes another.
+        """
         products, payments = self._products(), filter(self._may_be_payment, self._free(Kind.NUMBER))
         amounts = [*payments, *self._having("amount", "gross_amount", "market_value")]
         triples = [each for each in product(counts, prices, amounts) if len(set(each)) == len(each)]
-        found = [each for each in triples if products.is_exact(*each)]
+        confirmed = {each: products.count_exact(*each) for each in triples if products.is_exact(*each)}
+        best = {each[0] for each, rows in confirmed.items() if rows == max(confirmed.values())}
+        found = [each for each in confirmed if each[0] in best]
         if not (found or is_exact):
             found = [each for each in triples if products.fits(*each)]
         return [(count, price) for count, price, _ in found]
@@ -379,10 +553,15 @@ class Roles:
         fitting = [at for at in (*known, *free) if products.fits(quantity, price, at)]
         # A second quantity would fit any price near 100, as a percentage.
         others = (at for at in self._free(Kind.NUMBER) if self._single([quantity, at]) is None)
-        unhinted = filter(self._may_be_payment, others)
-        fitting = fitting or [at for at in unhinted if products.fits(quantity, price, at)]
+        unhinted = [at for at in filter(self._may_be_payment, others) if products.fits(quantity, price, at)]
         nets = [at for at in fitting if products.includes_charges(quantity, price, at)]
-        choices = nets or fitting
+        nets = nets or [
+            at
+            for at in unhinted
+            if products.includes_charges(quantity, price, at)
+            and (not fitting or products.is_exact(quantity, price, at))
+        ]
+        choices = nets or fitting or unhinted
         signed = [at for at in choices if any(each < 0 for each in self.sample.numbers(at) or ())]
         amount = self._single(self._hinted(hints.NET_AMOUNT, choices) or choices)
         amount = self._single(signed) if amount is None else amount  # Only the movement of cash has a sign.
@@ -401,7 +580,7 @@ class Roles:
 
     def _may_be_payment(self, at: int) -> bool:
         others = hints.RESULT, hints.CHARGE, hints.RATE, hints.QUANTITY
-        return not any(each.search(self._words[at]) for each in others)
+        return at not in self.found_charges and not any(each.search(self._words[at]) for each in others)
 
     def _propose_currencies(self, amount: int | None, price: int | None) -> None:
         """Give the amount, the price and the charges the currency columns that name them or stand beside them."""
@@ -464,7 +643,14 @@ class Roles:
 
     def _charges(self) -> list[int]:
         """Return the columns that may be charges or interest."""
-        return [*self._having(CHARGE, "accrued_interest"), *self._hinted(hints.CHARGE, self._free(Kind.NUMBER))]
+        hinted = self._hinted(hints.CHARGE, self._free(Kind.NUMBER))
+        return [*self._having(CHARGE, "accrued_interest"), *hinted, *self.found_charges]
+
+    def are_explained(self, charges: Collection[int]) -> bool:
+        """Return whether these charges and the interest are all that the amounts add to the converted products."""
+        terms = [at for name in ("quantity", "price", "amount") for at in self._having(name)[:1]]
+        products = Products(self.sample, [*charges, *self._having("accrued_interest")], self._rates())
+        return len(terms) == 3 and products.are_all_exact(*terms) and products.includes_charges(*terms)
 
     def _products(self) -> Products:
         return Products(self.sample, self._charges(), self._rates())

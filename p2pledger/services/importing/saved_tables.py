@@ -180,7 +180,8 @@ def candidate_headers(lines: Iterable[str]) -> Iterator[tuple[int, str, list[str
 
 def rows_below(lines: Iterable[str], header: int, separator: str) -> Iterator[tuple[int, list[str]]]:
     """Yield the rows below the header that are not empty, each with its line number. Raises ``BadRow``."""
-    reader = CsvRows(islice(lines, header, None), delimiter=separator, skipinitialspace=True, strict=True)
+    below = (_strip_after_quotes(line, separator) for line in islice(lines, header, None))
+    reader = CsvRows(below, delimiter=separator, skipinitialspace=True, strict=True)
     while True:
         begins = header + reader.line_count + 1
         try:
@@ -230,6 +231,17 @@ def _is_number(cell: str, point: str, *, is_whole: bool) -> bool:
     except ValueError:
         return False
     return not is_whole or not number.partition(".")[2].strip("0")
+
+
+def _strip_after_quotes(line: str, separator: str) -> str:
+    """Remove the spaces between a closing quote and the next cell, if the line is a whole row."""
+    if '" ' not in line:
+        return line
+    mark = re.escape(separator)
+    cell = rf'( *+"(?:[^"]|"")*+") *+|([^"{mark}\r\n]*+)'
+    if not re.fullmatch(rf"(?:{cell})(?:{mark}(?:{cell}))*+[\r\n]*", line):
+        return line
+    return re.sub(cell, r"\1\2", line)
 
 
 def _split_cells(line: str, separator: str) -> list[str]:

@@ -87,7 +87,7 @@ class Clues(NamedTuple):
     ``codes`` name its securities. ``candidates`` has the texts of the other columns that might, by header.
     ``possible_currencies`` are those of the amounts' sign, if the table lacks a currency. ``lacks_amount``: only its
     prices give the payments. ``untranslated`` are the codes that the mapping lacks, also of rows that cannot be read
-    yet, and ``paid_in`` the currencies of all rows.
+    yet, and ``paid_in`` the currencies of all rows. ``tickers`` are those of a table that shows no currency at all.
     """
 
     codes: set[str]
@@ -96,6 +96,7 @@ class Clues(NamedTuple):
     lacks_amount: bool
     untranslated: tuple[str, ...] = ()
     paid_in: frozenset[str] = frozenset()
+    tickers: frozenset[str] = frozenset()
 
 
 class Staging:
@@ -104,6 +105,10 @@ class Staging:
     def __init__(self) -> None:
         self._connection = sqlite3.connect("", check_same_thread=False)
         self._updates: list[tuple[str, tuple[Any, ...]]] = []
+        self.registers: dict[int, set[str]] = {}
+        """The first values of each sheet's column of registers, by the sheet's position."""
+        self.lacks_calendar = False
+        """Whether a row was refused because it does not name its register's calendar."""
         self._results: list[tuple[int, str, bytes | int]] = []
         self._last_ids: dict[str, int] = {}
         """The last row of each table, at which a scan can stop."""

@@ -388,6 +388,7 @@ class Trades:
             if name and not sender.has_open_draft(trade.salt, trade.operations()):
                 effect = "the trade would settle at midnight UTC, outside its market's days and hours"
                 remedy = f"Give {name} in a column calendar, or under [defaults] in a mapping"
+                self._staging.lacks_calendar = True
                 raise BadCell("calendar", f"{effect}. {remedy}")
 
         if any(market.calendars) and any(day > self._today and not name for _, day, name in self._by_dates):

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger import sync
 from p2pledger.services.importing import Format, compare_positions_sync, import_market_sync, market
 from p2pledger.services.importing.drafting import try_draft
 from tests.services.importing.files import questions
@@ -42,9 +43,27 @@ def test_tickers_and_a_dollar_sign_need_no_question(tmp_path, directory):
     assert '"currency" = "USD"' in text
 
 
-@pytest.mark.parametrize("rows", [["SLW,10,5.00,50.00"], ["SLW,10,$5.00,$50.00", "QNC,10,$5.00,$50.00"]])
-def test_a_currency_needs_a_sign_and_securities_that_agree(tmp_path, directory, rows):
-    assert questions(draft(tmp_path, directory, "Symbol,Qty,Price,Amount", *rows))[0] == '# "currency" = "?"'
+@pytest.mark.parametrize(
+    ("header", "rows"),
+    [
+        ("Symbol,Qty,Price,Amount", ["SLW,10,$5.00,$50.00", "QNC,10,$5.00,$50.00"]),
+        ("Symbol,Qty,Price,Amount", ["SLW,10,5.00,50.00", "QNC,10,5.00,50.00"]),
+        ("ISIN,Qty,Price,Amount", [f"{SHARE},10,5.00,50.00"]),
+        ("Symbol,Qty,Amount", ["SLW,10,50.00"]),
+        ("Symbol,Qty,Price,Amount", ["SLW,10,5.00,45.00"]),
+        ("Symbol,Qty,Price,Amount,FX Rate", ["SLW,10,5.00,50.00,1.10"]),
+        ("Symbol,Qty,Price,Amount,Fee Ccy", ["SLW,10,5.00,50.00,EUR"]),
+    ],
+)
+def test_a_currency_needs_a_sign_or_a_listings_price_and_securities_that_agree(tmp_path, directory, header, rows):
+    assert '# "currency" = "?"' in questions(draft(tmp_path, directory, header, *rows))
+
+
+@pytest.mark.parametrize(("header", "row"), [("Symbol", "SLW"), ("ISIN,Symbol", f"{SHARE},SLW")])
+def test_a_tickers_price_is_in_the_currency_of_its_listing(tmp_path, directory, header, row):
+    text = draft(tmp_path, directory, f"{header},Qty,Price,Amount", f"{row},10,5.00,50.00")
+    assert questions(text) == [], text
+    assert '"currency" = "USD"  # proposed: the ledger describes' in text
 
 
 def test_a_ticker_in_another_currency_may_be_a_namesake(tmp_path, directory):
@@ -112,6 +131,44 @@ def test_a_ticker_is_translated_while_its_rows_side_is_open(tmp_path, directory)
     assert FOREIGN not in text
 
 
+@pytest.mark.parametrize("cells", ["2,3.10,1.5,620.00", "2,3.10,1.5,-6.20", "2,3.10,1.5,6200.00", "9,3.10,1.5,6.20"])
+def test_a_position_that_its_value_refutes_is_a_question(tmp_path, directory, cells):
+    text, comparison = compare(tmp_path, directory, f"Symbol,Qty,Last,Day Gain,Value\nSLW,10,5,1.5,50\nQNC,{cells}")
+    assert [(each.row, each.column) for each in comparison.problems] == [(3, "market_value")]
+    assert questions(text)
+
+
+def test_a_problem_without_a_setting_is_asked_about(tmp_path, directory):
+    text, _ = compare(tmp_path, directory, f"ISIN,Qty\n{SHARE},3\n{FOREIGN},")
+    [question] = questions(text)
+    assert "row 3, column quantity: it is empty" in question
+
+
+@pytest.mark.parametrize(("place", "is_left_out"), [("Vault Frankfurt", True), ("CSDC", False)])
+def test_a_custodians_own_place_of_safekeeping_is_no_register(tmp_path, directory, place, is_left_out):
+    text, comparison = compare(tmp_path, directory, f"ISIN;Stück;Lagerstelle\n{SHARE};3;{place}")
+    assert ('"Lagerstelle" = "ignore"' in text, questions(text)) == (is_left_out, [])
+    assert [(each.asset, each.in_file) for each in comparison.breaks if each.in_file] == [(f"{SHARE}@CSDC", 3)]
+
+
+def test_a_misspelt_register_is_refused_and_is_no_break(tmp_path, directory):
+    _, comparison = compare(tmp_path, directory, f"ISIN,Qty,register\n{SHARE},3,CSDX")
+    assert ([each.column for each in comparison.problems], comparison.breaks) == (["instrument"], ())
+
+
+@pytest.mark.parametrize("table", ["Scheme,House,Units\nSallow Rail,North,3", "Symbol,Qty,Day Gain\nSLW**,3,1.5"])
+def test_a_name_beside_one_known_header_or_a_starred_ticker_needs_no_question(tmp_path, directory, table):
+    text, comparison = compare(tmp_path, directory, table)
+    assert questions(text) == [], text
+    assert [(each.asset, each.in_file) for each in comparison.breaks if each.in_file] == [(f"{SHARE}@CSDC", 3)]
+
+
+def test_a_lone_ticker_is_no_footnote(tmp_path, directory):
+    text, comparison = compare(tmp_path, directory, "Symbol,Qty,Day Gain\nSLW,3,1.5\nQNC,,")
+    assert "ignore = " not in text
+    assert [(each.row, each.column) for each in comparison.problems] == [(3, "quantity")]
+
+
 def test_a_security_named_like_cash_is_not_skipped(tmp_path, directory):
     text, comparison = compare(tmp_path, directory, "Symbol,Qty,Price,Day Gain,Value\nSLW,3,5,1.5,15\nCASH,,,,67.80")
     assert "CASH" not in text
@@ -122,6 +179,15 @@ def test_rows_have_their_securities_names_although_their_accounts_are_open(tmp_p
     text, _ = compare(tmp_path, directory, "Account,Symbol,Qty\nA-1,SLW,3\nA-2,QNC,4")
     assert questions(text) == ['"A-1" = "?"', '"A-2" = "?"']
     assert f"row 2: A-1 holds 3 Sallow Rail ({SHARE}@CSDC)" in text
+
+
+def test_the_only_calendar_is_proposed_for_rows_of_both_sides(tmp_path):
+    with started(tmp_path) as cluster:
+        with sync.connect(cluster.directory) as ledger:
+            hours = {"opening_minute": "00:00", "cut_off_minute": "24:00", "settlement_minute": "23:59"}
+            ledger.do("set_calendar", by="CSDC", name="X", zone="UTC", late="move", weekend="", **hours).check()
+        text = draft(tmp_path, cluster.directory, "ISIN,Qty,Amount,Ccy", "CND100000017@CSDC,5,500.00,CNY@ICBC")
+    assert ('"calendar" = "X"  # proposed' in text, questions(text)) == (True, [])
 
 
 def test_old_trades_are_refused_until_the_offered_date_is_set(tmp_path, directory):
