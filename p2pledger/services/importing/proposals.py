@@ -22,6 +22,7 @@ from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import Cell, is_empty, match_value, normalise_value, possible_dates
 from p2pledger.services.importing.layout import Layout
 from p2pledger.services.importing.mapping import BY_CONTENT, EMPTY, IGNORE, SKIP, UNDECIDED, Format
+from p2pledger.services.importing.number_roles import are_explained
 from p2pledger.services.importing.products import MAX_FEE
 from p2pledger.services.importing.profiles import (
     Kind,
@@ -88,7 +89,7 @@ def propose(sheet: Sheet, layout: Layout, sample: Sample, format: Format) -> tup
     roles = Roles(layout, sample, format)
     if roles.table not in ("trades", "holdings"):
         unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
-        meanings = dict.fromkeys(roles.released, UNDECIDED) | roles.proposed
+        meanings = dict.fromkeys(roles.columns.released, UNDECIDED) | roles.columns.proposed
         shared = {_label(layout, meanings, at): meaning for at, meaning in meanings.items()}
         empty = {layout.label(at): EMPTY for at in unknown if sample.is_empty(at)}
         return replace(sheet, proposals=empty | shared), None
@@ -102,7 +103,7 @@ def propose(sheet: Sheet, layout: Layout, sample: Sample, format: Format) -> tup
     has_positions = not columns.keys() <= set(layout.names)  # They must not apply to another kind of table.
     if roles.table != layout.table or "table" in layout.missing or has_positions:
         settings["table"] = roles.table
-    reasons = {_label(layout, meanings, at): why for at, why in roles.reasons.items()} | proposal.reasons
+    reasons = {_label(layout, meanings, at): why for at, why in roles.columns.reasons.items()} | proposal.reasons
     return replace(sheet, proposals=columns, proposed_settings=settings, reasons=reasons), proposal.collect_clues()
 
 
@@ -115,21 +116,21 @@ def _label(layout: Layout, meanings: dict[int, str], at: int) -> str:
 
 class _Proposal:
     def __init__(self, names: Sequence[str], roles: Roles, whole: Sample, format: Format) -> None:
-        self._roles, self._whole, self._sample, self._format = roles, whole, roles.sample, format
-        decided = dict.fromkeys(roles.released, IGNORE) | roles.proposed
+        self._roles, self._whole, self._sample, self._format = roles, whole, roles.columns.sample, format
+        decided = dict.fromkeys(roles.columns.released, IGNORE) | roles.columns.proposed
         columns = {**format.columns, **{f"#{at + 1}": meaning for at, meaning in decided.items()}}
         self._layout = layout = Layout(names, replace(format, table=roles.table, columns=columns), table=roles.table)
         self._keys = [key_of(name) for name in layout.names]
         self._words = [hints.words_of(name) for name in layout.names]
         unknown = [at for at, each in enumerate(layout.headings) if each.meaning == UNDECIDED]
-        self._unknown = sorted({*unknown, *roles.released, *filter(whole.values, layout.unnamed)})
+        self._unknown = sorted({*unknown, *roles.columns.released, *filter(whole.values, layout.unnamed)})
         self.reasons: dict[str, str] = {}
         """Explains the settings that ``judge_settings`` has proposed, as in ``Sheet``."""
 
     def judge_columns(self) -> dict[int, str]:
         roles = self._roles
         charges, is_confirmed = self._judge_charges() if roles.table == "trades" else ({}, True)
-        proposed = dict.fromkeys(roles.released, UNDECIDED)
+        proposed = dict.fromkeys(roles.columns.released, UNDECIDED)
         for at in self._unknown:
             if self._whole.is_empty(at):
                 proposed[at] = EMPTY
@@ -137,7 +138,7 @@ class _Proposal:
                 proposed[at] = IGNORE
             elif self._sample.is_empty(at) and hints.CHARGE.search(self._words[at]):  # Only other events fill it.
                 proposed[at] = EMPTY
-        return proposed | charges | roles.proposed
+        return proposed | charges | roles.columns.proposed
 
     def collect_clues(self) -> Clues | None:
         layout, sample = self._layout, self._sample
@@ -196,7 +197,11 @@ class _Proposal:
     def _may_name(self, at: int) -> bool:
         """Return whether a column could name each row's security."""
         is_filled = self._roles.table == "holdings" or all(self._sample.texts(at))
-        return is_filled and self._sample.kind(at) in (Kind.TEXT, Kind.NUMBER) and not self._roles.has_fractions(at)
+        return (
+            is_filled
+            and self._sample.kind(at) in (Kind.TEXT, Kind.NUMBER)
+            and not self._roles.columns.has_fractions(at)
+        )
 
     def _find_open_numbers(self) -> list[int]:
         """Return the unknown columns that may be the amount or its price. A charge is neither."""
@@ -207,7 +212,7 @@ class _Proposal:
     def _may_be_charge(self, at: int) -> bool:
         """Return whether a column is named like a charge, and is not about as large as the trades themselves."""
         if not hints.CHARGE.search(self._words[at]):
-            return at in self._roles.found_charges
+            return at in self._roles.columns.found_charges
         grosses = next(iter(self._gross_amounts()), [])
         rows = zip(self._sums([at]), grosses, strict=False)
         return not (any(grosses) and all(2 * number >= gross for number, gross in rows))
@@ -216,11 +221,13 @@ class _Proposal:
         """Return whether a column cannot change what settles. ``is_confirmed``: the rows explain their payments."""
         words, layout, sample = self._words[at], self._layout, self._sample
         kind, values, missing = sample.kind(at), sample.values(at), layout.missing
-        if (hints.STATE.search(words) and not self._roles.has_fractions(at)) or any(map(NOT_LIVE.match, values)):
+        if (hints.STATE.search(words) and not self._roles.columns.has_fractions(at)) or any(
+            map(NOT_LIVE.match, values)
+        ):
             return False
         if at == self._roles.side:
             return False
-        if hints.OWNER.search(words) and not (hints.NO_OWNER.search(words) or self._roles.has_fractions(at)):
+        if hints.OWNER.search(words) and not (hints.NO_OWNER.search(words) or self._roles.columns.has_fractions(at)):
             return len(values) <= (len(sample.values(layout.places["party"])) if "party" in layout.places else 0)
         if hints.COUNTERPARTY.search(words):
             return "counterparty" in layout.places or self._roles.table == "holdings"
@@ -364,7 +371,7 @@ class _Proposal:
             rests = [abs(net - gross - accrued) for net, gross, accrued in zip(nets, grosses, interests, strict=True)]
             if any(nets) and _agree(rests, self._sums(charges)):
                 return True
-        return self._roles.are_explained(charges)
+        return are_explained(self._roles.columns, charges)
 
     def judge_settings(self, meanings: dict[int, str]) -> dict[str, Any]:
         """Return the settings that the values prove, unless the mapping has them."""
@@ -405,7 +412,7 @@ class _Proposal:
         counts, prices, values = (self._sample.numbers(places.get(x)) for x in ("quantity", "price", "market_value"))
         if not (counts and prices and values):
             return ""
-        drifts, last_digit = [], 2 * _ROUNDING if self._roles.has_fractions(places["market_value"]) else 1
+        drifts, last_digit = [], 2 * _ROUNDING if self._roles.columns.has_fractions(places["market_value"]) else 1
         for count, price, value in zip(counts, prices, values, strict=True):
             gap = abs(count * price - value)
             rounding = last_digit + abs(count) * price_rounding(-int(price.as_tuple().exponent))
