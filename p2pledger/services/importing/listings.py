@@ -96,9 +96,8 @@ class _Listings:
     def _find(self, text: str) -> bytes | None:
         """Return the only security that a cell can mean. Stars at its end refer to a footnote."""
         code = normalise_value(text).upper()
-        found = self._market.namesakes(code) or list(
-            self._by_label.get(code) or self._by_label.get(code.rstrip("*"), ())
-        )
+        label = code if code in self._by_label else code.rstrip("*")
+        found = self._market.namesakes(code) or list(self._by_label.get(label, ()))
         return found[0] if len(found) == 1 else None
 
     def add_securities(self, sheet: Sheet, codes: Collection[str], clues: Clues | None) -> Sheet:

@@ -53,6 +53,7 @@ def has_summaries(sample: Sample, column: int, quantity: int, within: Sequence[i
     Each group of rows with the same values in ``within`` has the summary, and its details add up to it. A position is
     stated once, so there a part of its details is enough.
     """
+    sample = sample.select(sample.numbers(quantity) or [0] * len(sample.rows))  # Totals and cash have no units.
     words, counts = sample.texts(column), sample.numbers(quantity)
     if not counts or len(set(words)) > _MAX_LEVELS or any(map(str.isdecimal, "".join(set(words)))):
         return False

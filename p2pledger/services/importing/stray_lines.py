@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from decimal import Decimal
 
 from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import Cell, match_value, text_in
@@ -47,7 +48,7 @@ def find_cash_lines(sample: Sample, layout: Layout, format: Format) -> dict[str,
     if not places.keys() >= {"instrument", "quantity"}:
         return {}
     rows = list(zip(sample.texts(places["instrument"]), sample.texts(places["quantity"]), strict=True))
-    prices = sample.numbers(places.get("price")) or [None] * len(rows)
+    prices = sample.numbers(places.get("price")) or [Decimal(0)] * len(rows)
     # Some senders count cash in units that cost 1.
     rows = [(name, "" if x == 1 and _is_cash(name) else count) for (name, count), x in zip(rows, prices, strict=True)]
     short = Sample(sample.short_rows, format)

@@ -138,7 +138,7 @@ def test_whole_numbers_are_the_quantity_of_a_product_without_hints(tmp_path):
     ("rows", "is_asked"),
     [
         (["Summary,SLW,10", "Lot,SLW,6", "Lot,SLW,4", "Summary,QNC,3"], True),
-        (["Summary,SLW,10", "Lot,SLW,6"], True),
+        (["Summary,SLW,10", "Lot,SLW,6", "Sum,Cash,-"], True),
         (["Lot,SLW,10", "Lot,SLW,10", "Lot,QNC,3"], False),
         (["Cash,SLW,10", "Margin,SLW,6", "Margin,QNC,3", "Cash,OS,3"], False),
     ],
