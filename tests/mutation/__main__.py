@@ -45,6 +45,8 @@ def main():
     parser, options = parse_options()
     paths = [path.absolute() for path in options.paths]
     os.chdir(REPOSITORY)
+    if missing := [path for path in paths if not path.exists()]:
+        parser.error(f"{missing[0]} does not exist")
     selected = sources = rule_files()
     if paths:
         selected = [source for source in sources if any(map(source.absolute().is_relative_to, paths))]
@@ -52,17 +54,20 @@ def main():
         parser.error(f"{empty[0]} holds no current rule")
     if options.sample is not None and options.sample < 1:
         parser.error("--sample must be at least 1")
-    if options.since:
+    if options.since is not None:
         try:
             changed = set(map(Path, changed_files(options.since)))
         except subprocess.CalledProcessError:
             parser.error(f"Git cannot compare this checkout with {options.since!r}")
         selected = [source for source in selected if source in changed]
 
-    mutants = [mutant for source in selected for mutant in find_mutants(source)]
+    try:
+        mutants = [mutant for source in selected for mutant in find_mutants(source)]
+    except SyntaxError as error:
+        parser.error(f"{error.filename}:{error.lineno}: {error.msg}")
     total = len(mutants)
     if not total:
-        print("The selected files have no mutants.")
+        print("The selected files have no mutants." if selected else f"No rule has changed since {options.since}.")
         return 0
     if options.sample and options.sample < total:
         drawn = random.Random(options.seed).sample(range(total), options.sample)

@@ -269,7 +269,7 @@ def _find_sites(parent, in_function=False) -> Iterator[_Site]:
 
 
 def _parse(path):
-    tree = ast.parse(path.read_bytes())
+    tree = ast.parse(path.read_bytes(), path)
     return tree, list(_find_sites(tree))
 
 

@@ -9,6 +9,7 @@ import multiprocessing
 import os
 import pickle
 import signal
+import sys
 import time
 from collections import defaultdict
 from dataclasses import dataclass, field
@@ -40,6 +41,10 @@ class Verdict:
     mutant: Mutant
     is_caught: bool
     detail: str
+
+
+class RunFailedError(Exception):
+    """The mutants cannot be judged."""
 
 
 def _run_forked(function, *arguments):
@@ -77,11 +82,16 @@ def _with_next(items):
     return zip(items, [*items[1:], None], strict=True)
 
 
+def _failure_without_mutant(names):
+    advice = "Run them with pytest to see why. If a result has changed on purpose, record it with --rewrite."
+    return RunFailedError("\n  ".join(["these tests fail without a mutant:", *names]) + f"\n{advice}")
+
+
 def _digest(paths):
     return hashlib.sha256(b"\0".join(path.read_bytes() for path in paths)).digest()
 
 
-@dataclass
+@dataclass(eq=False)  # pytest hashes its plugins.
 class MutationRun:
     sources: list[Path]
     """The files that get probes, relative to the folder from which they are imported."""
@@ -94,13 +104,30 @@ class MutationRun:
     """Whether a triggered mutant counts as caught without a run."""
     verdicts: list[Verdict] = field(default_factory=list)
 
+    def pytest_collectreport(self, report):
+        if report.failed:
+            print(report.longreprtext, file=sys.stderr)
+
     def pytest_runtestloop(self, session):
-        if session.testsfailed or not session.items:
-            pytest.exit("the tests cannot be collected")
+        try:
+            self._judge_all(session)
+        except RunFailedError as error:
+            print(f"error: {error}", file=sys.stderr)
+        except KeyboardInterrupt:
+            print(f"Interrupted after {len(self.verdicts):,} of {len(self.mutants):,} mutants.", file=sys.stderr)
+        return True
+
+    def _judge_all(self, session):
+        if session.testsfailed:
+            raise RunFailedError("the tests cannot be collected")
+        if not session.items:
+            raise RunFailedError("these paths have no quick test")
         for path in self.sources:
             importlib.import_module(".".join(path.with_suffix("").parts).removesuffix(".__init__"))
         self._code = LoadedCode()
         self._items = {item.nodeid: item for item in session.items}
+        self._passing = set()
+        """The tests that have passed without a mutant in this run."""
         self._records = self._load_records()
         self._triggered = defaultdict(dict)
         for name, record in self._records.items():
@@ -112,7 +139,6 @@ class MutationRun:
             self.verdicts.append(verdict)
             if not verdict.is_caught:
                 print(f"{mutant} [{verdict.detail}]", flush=True)
-        return True
 
     def _load_records(self):
         sources = _digest(self.sources)
@@ -131,9 +157,10 @@ class MutationRun:
             self.recording.parent.mkdir(parents=True, exist_ok=True)
             self.recording.write_bytes(pickle.dumps(stored))
             if failed := [name for name, record in messages if not record]:
-                pytest.exit("\n  ".join(["these tests fail without a mutant:", *failed]))
+                raise _failure_without_mutant(failed)
             if exit_code:
-                pytest.exit(f"the recording ended with exit code {exit_code} after {len(messages)} tests")
+                raise RunFailedError(f"the recording ended with exit code {exit_code} after {len(messages)} tests")
+            self._passing.update(name for name, _ in messages)
         return {name: stored[name][1] for name in self._items}
 
     def _record(self, items):
@@ -160,11 +187,20 @@ class MutationRun:
         names = self._order_tests(names, mutant, catchers)
         started, exit_code = _run_forked(self._try_mutant, mutant, names)
         if not started:
-            pytest.exit(f"cannot apply {mutant}")
+            raise RunFailedError(f"cannot apply {mutant}")
         if exit_code:
+            self._require_passing(started[-1])
             catchers.add(started[-1])
             return Verdict(mutant, True, f"{started[-1]} {'loops' if exit_code == -signal.SIGPROF else 'fails'}")
         return Verdict(mutant, False, f"passes {len(started)} of {len(names)} tests")
+
+    def _require_passing(self, name):
+        """A test may have broken since its recording, by a change to any other file. It would catch every mutant."""
+        if name not in self._passing:
+            _, exit_code = _run_forked(self._run_tests, [name])
+            if exit_code:
+                raise _failure_without_mutant([name])
+            self._passing.add(name)
 
     def _order_tests(self, names, mutant, catchers):
         """Merge two orders, so that each gets half of the time.
@@ -187,8 +223,11 @@ class MutationRun:
         return list(dict.fromkeys(name for _, name in merged))
 
     def _try_mutant(self, mutant, names):
-        """Yield the name of each test before it runs, and end the process with an error at the first failure."""
         self._code.apply(mutant)
+        yield from self._run_tests(names)
+
+    def _run_tests(self, names):
+        """Yield the name of each test before it runs, and end the process with an error at the first failure."""
         for item, next_item in _with_next([self._items[name] for name in names]):
             yield item.nodeid
             # Processor time, so that a busy machine catches no mutant. The signal ends even a loop in the core.

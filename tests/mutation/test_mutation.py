@@ -146,3 +146,35 @@ def test_only_a_changed_test_file_is_recorded_again_and_it_must_pass(tmp_path):
     result = run_in(tmp_path, TESTS.replace("== 10", "== 11"))
     assert result.returncode == 1
     assert "these tests fail without a mutant:\n  test_rules.py::test_fee" in result.stdout + result.stderr
+
+
+@pytest.mark.slow
+def test_a_test_that_has_broken_since_its_recording_catches_no_mutant(tmp_path):
+    tests = TESTS.replace("== 10", "== int(Path('expected').read_text())")
+    tests = f"from pathlib import Path\n{tests}"
+    (tmp_path / "expected").write_text("10")
+    assert run_in(tmp_path, tests).returncode == 0
+    (tmp_path / "expected").write_text("11")
+    result = run_in(tmp_path, tests)
+    assert "Recording" not in result.stdout
+    assert result.returncode == 1
+    assert "error: these tests fail without a mutant:\n  test_rules.py::test_fee" in result.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("tests", "expected"),
+    [
+        ("import missing_module", "No module named 'missing_module'"),
+        ("", "error: these paths have no quick test"),
+        (
+            "import os, signal\ndef test_interrupt():\n    os.kill(os.getppid(), signal.SIGINT)",
+            "Interrupted after 0 of ",
+        ),
+    ],
+    ids=["import error", "no tests", "interrupt"],
+)
+def test_an_unfinished_run_gives_its_reason(tests, expected, tmp_path):
+    result = run_in(tmp_path, tests)
+    assert result.returncode == 1
+    assert expected in result.stderr
