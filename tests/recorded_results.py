@@ -68,6 +68,11 @@ def _is_compared(item):
     return not is_random and marks.isdisjoint(("slow", "unrecorded"))
 
 
+def _may_omit_cases(config):
+    is_filtered = any(config.getoption(name, None) for name in ("keyword", "deselect", "lf", "stepwise"))
+    return is_filtered or any(argument.endswith("]") for argument in config.args)
+
+
 def _defined_functions(folder):
     return {
         f"{path.name}::{name}"
@@ -98,6 +103,11 @@ class RecordedResults:
         function = f"{item.path.name}::{item.originalname}"
         digest = hashlib.sha256(repr((item.name, blocks)).encode()).hexdigest()[:6]
         if self._config.option.rewrite:
+            if item.name != item.originalname and _may_omit_cases(self._config):
+                pytest.fail(
+                    f"--rewrite replaces all cases of a test, so select it whole: {item.nodeid.partition('[')[0]}",
+                    pytrace=False,
+                )
             item.user_properties.append((_PROPERTY, (str(item.path.parent), function, digest)))
         elif digest not in _recorded_in(item.path.parent).get(function, ()):
             pytest.fail(
