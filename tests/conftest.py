@@ -2,6 +2,8 @@
 
 import gc
 import os
+import random
+import re
 import signal
 import subprocess
 import sys
@@ -13,6 +15,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from p2pledger import core
+from p2pledger.primitives.garbage import pause_collector
 from tests import forking, shares, skips
 from tests.foreign_values import one_digit_context
 from tests.public_data import DATA, PublicData
@@ -24,10 +27,11 @@ from tests.sizes import FULL_SIZE
 # and means to interrupt. A handler of our own is not inherited: they begin with the default.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
-# Thousands of collected tests stay to the end. The collector of garbage need not look at them again and again.
+# Most objects of a test live until its end, so frequent collections find little.
 gc.set_threshold(20_000)
 
 REPOSITORY = Path(__file__).resolve().parent.parent
+SLOW_FILE = re.compile(r"^pytestmark = \[?\s*pytest\.mark\.slow\b", re.MULTILINE)
 
 # A failed assertion in a support module shows its values, as in a test. The walk and the twins word their own findings.
 for path in REPOSITORY.glob("tests/**/*.py"):
@@ -94,13 +98,19 @@ def pytest_pycollect_makeitem(name: str):
     return cases
 
 
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    """A run of the quick tests does not import the files that are slow as a whole."""
+    if config.option.markexpr != "not slow" or not collection_path.match("test_*.py"):
+        return None
+    return SLOW_FILE.search(collection_path.read_text("utf-8")) is not None or None
+
+
 @pytest.hookimpl(wrapper=True)
 def pytest_make_collect_report(collector: pytest.Collector):
-    """Every second worker collects backwards. In a fresh checkout, two workers then each compile half of the files."""
+    """Each worker collects in its own order. In a fresh checkout they then compile different files for each other."""
     report = yield
-    worker = getattr(collector.config, "workerinput", {}).get("workerid", "gw0")
-    if isinstance(collector, pytest.Directory) and int(worker.removeprefix("gw")) % 2:
-        report.result.reverse()
+    if isinstance(collector, pytest.Directory) and hasattr(collector.config, "workerinput"):
+        random.Random(collector.config.workerinput["workerid"]).shuffle(report.result)
     return report
 
 
@@ -119,9 +129,14 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
     return [] if share in (None, "all") else [f"share {share}; repeat it with: make test-share SHARE={share}"]
 
 
-def pytest_collection_finish() -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """The collected tests stay to the end, so the garbage collector need not scan them."""
+    with pause_collector():
+        collected = yield
     gc.collect()
     gc.freeze()
+    return collected
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, exitstatus: int) -> None:
