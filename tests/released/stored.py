@@ -1,8 +1,11 @@
 """Clusters and files that an earlier version left behind."""
 
 import json
+import os
 import subprocess
+import tarfile
 import time
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -58,8 +61,24 @@ def rewind_clocks(directory: Path) -> None:
     file.write_text(json.dumps(json.loads(file.read_text()) | {"ahead_ms": recorded_ms - time.time_ns() // 10**6}))
 
 
+@cache
+def _read_archive(archive: Path) -> list[tuple[tarfile.TarInfo, bytes]]:
+    """Return each entry with its content, less the zeros at its end. Reserved space makes up most of an archive."""
+    with tarfile.open(archive) as entries:
+        return [(each, entries.extractfile(each).read().rstrip(b"\0") if each.isfile() else b"") for each in entries]
+
+
 def enter_samples(archive: Path, folder: Path, monkeypatch: pytest.MonkeyPatch) -> Any:
     """Unpack recorded samples into the new working directory, and return the facts that the release reported."""
-    subprocess.run(["tar", "-xJf", archive, "--no-same-owner", "-C", folder], check=True)
+    for entry, content in _read_archive(archive):
+        path = folder / entry.name
+        if entry.isdir():
+            path.mkdir(parents=True, exist_ok=True)
+        else:
+            assert entry.isfile(), entry
+            path.write_bytes(content)
+            os.truncate(path, entry.size)
+        path.chmod(entry.mode)
+        os.utime(path, (entry.mtime, entry.mtime))
     monkeypatch.chdir(folder)
     return facts_in(folder)
