@@ -25,6 +25,7 @@ EVERY_RUN = (
     "tests/released/test_stored_data.py::",
     "tests/released/test_stored_texts.py::",
     "tests/released/test_surface.py::",
+    "tests/services/web/test_openapi.py::test_every_resource_answers_within_its_schema",
     "tests/source/",
     "tests/test_build.py::test_the_compiled_core_",
     "tests/test_documented_commands.py::test_marked_commands_run[README.md]",

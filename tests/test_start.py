@@ -66,6 +66,7 @@ def within(modules, *packages):
     return [name for name in modules if f"{name}.".startswith(tuple(f"{each}." for each in packages))]
 
 
+@pytest.mark.slow
 def test_a_sandbox_loads_no_client_network_or_store():
     modules = modules_of(SANDBOX)
     assert within(modules, "trio", "ssl", "cryptography", "sqlite3") == []
@@ -96,6 +97,7 @@ def test_no_import_of_the_market_is_left_for_later(program):
     assert len([name for name in within(modules, FEATURES) if name.endswith(".feature")]) == len([*CATALOGUE])
 
 
+@pytest.mark.slow
 def test_holdings_loads_no_market_or_node():
     with sync.Cluster(1, seed=7, processes=False) as cluster:
         modules = modules_of(COMMAND, "holdings", "broker-1", "-d", cluster.directory)

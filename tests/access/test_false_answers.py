@@ -143,12 +143,8 @@ FALSE_REPORTS = {
 }
 
 
-QUICK_REPORTS = "success", "refusal", "expiry", "invalid submission"
-
-
-@pytest.mark.parametrize(
-    "report", [name if name in QUICK_REPORTS else pytest.param(name, marks=pytest.mark.slow) for name in FALSE_REPORTS]
-)
+@pytest.mark.quick_cases("closed-success", "closed-refusal")
+@pytest.mark.parametrize("report", FALSE_REPORTS)
 def test_a_false_report_changes_no_outcome(network, wire, monkeypatch, report):
     monkeypatch.setattr(confirmed_outcomes, "MAX_WAIT_S", 0.5)
     monkeypatch.setattr(witnesses, "CONFIRMATION_TIMEOUT_S", 1)
@@ -214,6 +210,7 @@ def essentials(kind, result):
     return [result[at] for at in parts.get(kind, range(first, len(result)))]
 
 
+@pytest.mark.slow
 def test_a_lie_in_any_one_value_of_any_kind_of_answer_is_outvoted(network, wire):
     def ask(client, kind, arguments):
         try:
@@ -330,6 +327,7 @@ def test_a_draft_is_shown_with_its_true_payee_and_amount(network, wire, tmp_path
     assert ("Thief" in shown, "500.00" in shown, "Bob" in shown, wire.changed > 0) == (True, True, False, True), shown
 
 
+@pytest.mark.slow
 def test_concurrent_calls_share_their_confirmations(network, wire):
     async def pay_all():
         async with connect(network.office) as ledger, trio.open_nursery() as nursery:

@@ -54,6 +54,7 @@ async def test_her_fix_gateway_enters_orders_and_reports_trades(network, tmp_pat
             await ida.expect("AR", "unmatched", TrdRptStatus=0)
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("options", [pytest.param((), marks=pytest.mark.slow), ("--own-side",)])
 def test_two_guests_import_one_trade(network, tmp_path, options):
     def instructions():

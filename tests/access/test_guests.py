@@ -265,6 +265,7 @@ def test_her_streams_are_limited(network):
         streams.enter_context(reading(web, "", **network.token(network.other)))
 
 
+@pytest.mark.slow
 async def test_her_sessions_and_requests_do_not_crowd_out_others(network):
     ida, answered = network.ida, []
 

@@ -71,6 +71,7 @@ async def test_a_deeply_nested_answer_is_outvoted(cluster, p2pledger, monkeypatc
         assert (await ledger.transfer(A, B, CASH, 1, timeout_s=20)).ok
 
 
+@pytest.mark.slow
 async def test_a_long_pause_that_a_validator_asks_for_does_not_hold_up_a_proposal(cluster, p2pledger, monkeypatch):
     def ask_for_a_pause(_, message):
         if isinstance(message, Submitted):

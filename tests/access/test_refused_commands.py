@@ -8,6 +8,8 @@ from tests.access.offices import join_without_node
 from tests.cli.conftest import p2pledger as p2pledger
 from tests.market.features.applications.probe import Probe
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture
 def sent(monkeypatch):
@@ -22,7 +24,6 @@ def sent(monkeypatch):
     return kept
 
 
-@pytest.mark.slow
 def test_a_call_that_an_untrusted_node_has_refused_takes_effect_once(p2pledger, tmp_path, sent):
     with sync.Cluster(4, application=Probe, processes=False, directory=tmp_path / "net") as cluster:
         office, ledger = join_without_node(p2pledger, cluster, "alice", tmp_path / "alice"), cluster.ledger()

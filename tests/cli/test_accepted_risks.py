@@ -79,6 +79,7 @@ def test_the_option_without_a_name_does_not_take_the_next_argument(p2pledger):
         assert voted.code == 0, voted.talk
 
 
+@pytest.mark.slow
 def test_a_proposal_leaves_no_register_without_a_keeper_and_drops_no_definition(p2pledger, tmp_path):
     with sync.Cluster(2, seed=7, processes=False, index=False) as cluster:
         ledger, file = cluster.ledger(), tmp_path / "proposal.toml"

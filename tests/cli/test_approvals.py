@@ -316,6 +316,7 @@ def test_two_clerks_cannot_affirm_one_instruction_at_once(cluster, clerks, tmp_p
         assert ben.request_approval([affirm], once="A-2").id == ben.request_approval([affirm], once="A-2").id
 
 
+@pytest.mark.slow
 def test_a_step_is_described_by_the_terms_that_it_signs(cluster, tmp_path):
     def legs(quantity):
         return [f"{SELLER},{BUYER},{BOND},{quantity}"]
@@ -359,6 +360,7 @@ def test_a_draft_is_queued_once_and_a_secret_never(cluster, clerks, tmp_path):
             ledger.request_approval([("fulfil_escrow", {"escrow": "11" * 32, "signers": [SELLER], "preimage": "22"})])
 
 
+@pytest.mark.slow
 def test_a_draft_is_in_one_request_only(cluster, clerks, tmp_path):
     files = [tmp_path / f"{name}.draft" for name in ("rent", "equal")]
     for file in files:

@@ -26,6 +26,7 @@ def idle_machine(tmp_path, monkeypatch):
     monkeypatch.setattr("p2pledger.lab.bench.machine.busy_cores", lambda: 0.0)
 
 
+@pytest.mark.quick_cases("30-30-2-120")
 @pytest.mark.parametrize("width", [50, 80, 120])
 @pytest.mark.parametrize(("rows", "columns"), [(1, 15), (30, 15), (30, 2)])
 @pytest.mark.parametrize("words", [1, 30])
@@ -63,6 +64,7 @@ def test_results_fit_100_columns_in_a_pipe_with_a_line_for_each_row(kind, column
     assert sum("123.4" in line and "456.7" in line for line in lines) == 8
 
 
+@pytest.mark.slow
 def test_a_summary_has_no_python_values(capsys):
     found = results(Path("out"), run("fixed:1", [1.0]))
     found.summary = {

@@ -59,6 +59,7 @@ def test_four_validators_make_the_same_trades(shared_data, replay):
     ]
 
 
+@pytest.mark.quick_cases("xetra-201-202")
 @pytest.mark.parametrize(
     ("rule", "reference", "price"), [("shanghai", 201, 200), ("xetra", 201, 202), ("xetra", 199, 198)]
 )

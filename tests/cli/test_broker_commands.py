@@ -9,6 +9,8 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.sync import Cluster
 
+pytestmark = pytest.mark.slow
+
 BOND, CASH, HERS = "CND100000017@CSDC", "CNY@ICBC", "broker-1/broker-3"
 
 
@@ -29,7 +31,6 @@ def run_as(cluster, p2pledger, tmp_path):
     return run
 
 
-@pytest.mark.slow
 def test_each_cancels_all_the_orders_that_it_signed(cluster, run_as):
     market = (ledger := cluster.ledger("broker-1")).market
     market.register_account(
@@ -55,14 +56,12 @@ def test_no_other_account_is_suggested_for_a_missing_sub_account(cluster, run_as
         assert "Did you mean" not in hint
 
 
-@pytest.mark.slow
 def test_a_second_price_for_a_day_points_to_its_correction(cluster, run_as):
     words = "market", "publish-value", "--by", "CSDC", "--name", BOND, "--date", "2026-01-05", "--value"
     assert run_as("CSDC", *words, "7").code == 0
     assert "market correct-value" in run_as("CSDC", *words, "8").talk
 
 
-@pytest.mark.slow
 def test_a_brokers_penalties_include_those_of_its_sub_accounts(p2pledger):
     day = datetime.now(UTC).date() + timedelta(days=1)
     terms = f"--reference T-1 --calendar X --trade-date {day} --settlement-date {day} --legs {HERS},broker-2,{BOND},7"

@@ -20,6 +20,7 @@ FIELDS = {
 }  # fmt: skip
 
 
+@pytest.mark.slow
 def test_the_report_for_programs(p2pledger_process: Command) -> None:
     done = p2pledger_process("demo", "--seconds", 2, "--rate", 50, "--seed", 3, "--json")
     assert done.code == 0, done.talk

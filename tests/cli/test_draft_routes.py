@@ -29,6 +29,7 @@ def by_request(ledger, draft):
         refusal.check()
 
 
+@pytest.mark.quick_cases("10-routes0")
 @pytest.mark.parametrize("routes", list(permutations([by_file, by_posting, by_request])))
 def test_a_draft_pays_once_in_any_order_of_routes(cluster, routes):
     ledger = cluster.ledger()

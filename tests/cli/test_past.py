@@ -25,6 +25,8 @@ from tests.cli.market import rows_of
 from tests.cluster.loans import loan
 from tests.cluster.waiting import wait_at_rest
 
+pytestmark = pytest.mark.slow
+
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 _VOTE = object_id(CallVote.code, genesis_account_id("CCDC"), bytes(16)).hex()
 _BLANK = Path(programs.__file__).with_name("templates") / "blank.vy"
@@ -160,7 +162,6 @@ CLEARING = (
 )
 
 
-@pytest.mark.slow
 def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cluster: Cluster) -> None:
     # Reports read files, and messages are XML: their own tests ask them about the past.
     of_nodes = {name for name in with_at(get_command(app)) if not name.startswith(("report ", "message "))}
@@ -239,7 +240,6 @@ def test_every_command_says_at_a_height_what_it_said_then(p2pledger: Command, cl
     assert ask("asset holders").values["holders"] != then["asset holders"]["holders"]
 
 
-@pytest.mark.quick_cases("0-0-after the block of height 0")
 @pytest.mark.parametrize(
     ("at", "code", "what"),
     [
@@ -259,14 +259,12 @@ def test_a_height_or_time_that_is_not_kept_is_answered_by_the_nearest(
     assert what in done.talk
 
 
-@pytest.mark.slow
 def test_without_an_index_a_command_says_how_to_get_one(p2pledger: Command, place: tuple[str, str]) -> None:
     done = p2pledger("holdings", "broker-1", "--at", "1", *place)
     assert (done.code, done.data) == (2, "")
     assert "with --index" in done.talk
 
 
-@pytest.mark.slow
 def test_a_day_ends_by_the_calendar_of_the_register(p2pledger: Command) -> None:
     """Each day has a trade, and no clock of this machine matters."""
     with Cluster(1, seed=7, index=True) as cluster:

@@ -124,6 +124,7 @@ def test_the_library_gives_results_events_and_lines(ledger, file):
     assert ledger.read_program(pot, "total") == Decimal("2.50")
 
 
+@pytest.mark.slow
 def test_the_commands(run, file, tmp_path):
     assert "may take nothing from broker-3" in run(
         "program", "deploy", "broker-3", file, CNY, "limit=5", "--name", "jar"
@@ -190,6 +191,7 @@ def test_the_first_autocallable_is_not_deployed_and_is_verified_with_a_warning(r
     assert "WARNING: it stems from the first template" in run("program", "verify", "autocallable_1")
 
 
+@pytest.mark.slow
 def test_a_finished_program_keeps_its_events_and_pays_its_heir(run, ledger):
     terms = "broker-2", "CCDC", CNY, "5", "1d"
     escrow = ledger.deploy_program("broker-1", template("escrow"), terms, allow=f"5 {CNY}").check().made

@@ -14,6 +14,8 @@ from p2pledger.services.web import freshness
 from p2pledger.services.web.node_clients import Relay
 from tests.services.web.conftest import CNY, served
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def running():
@@ -36,7 +38,6 @@ def pay(cluster, isolated=""):
     return cluster.ledger("broker-1", node).transfer("broker-1", "broker-2", CNY, 1).check().height
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("by_height", [False, True])
 def test_a_payee_leaves_an_isolated_node_and_sees_the_payment(cluster, by_height):
     payee = cluster.ledger("broker-2")
@@ -48,7 +49,6 @@ def test_a_payee_leaves_an_isolated_node_and_sees_the_payment(cluster, by_height
     assert payee.holdings("broker-2")[CNY] == before + 1
 
 
-@pytest.mark.slow
 def test_asyncio_and_the_index_see_the_payment(cluster):
     async def read():
         async with aio.connect(cluster.directory, member="broker-2") as payee:
@@ -60,7 +60,6 @@ def test_asyncio_and_the_index_see_the_payment(cluster):
     asyncio.run(read())
 
 
-@pytest.mark.slow
 def test_an_isolated_node_fails_a_barrier_at_once_after_confirming_one(cluster, monkeypatch):
     ledger = cluster.ledger("broker-2", cluster.nodes[0])
     ledger.read_barrier()
@@ -72,7 +71,6 @@ def test_an_isolated_node_fails_a_barrier_at_once_after_confirming_one(cluster, 
         ledger.read_barrier(timeout_s=0.1)
 
 
-@pytest.mark.slow
 def test_barriers_share_only_a_request_that_has_not_left(cluster, monkeypatch):
     client, sent, release = cluster.ledger("broker-2").inner.client, [], trio.Event()
     query, answered = client.query, trio.Event()
@@ -98,7 +96,6 @@ def test_barriers_share_only_a_request_that_has_not_left(cluster, monkeypatch):
     assert sent == ["read_index"] * 2
 
 
-@pytest.mark.slow
 def test_a_barrier_drops_cached_names(cluster):
     ledger = cluster.ledger("broker-2")
     cached = ledger.names()
@@ -122,7 +119,6 @@ def test_bad_requests_are_refused_and_leave_the_client_usable(cluster):
     assert ledger.holdings("broker-2")[CNY] > 0
 
 
-@pytest.mark.slow
 def test_http_gives_the_guarantee_or_an_error(cluster, monkeypatch):
     async def beyond_the_index(client):
         return 10**9
@@ -153,7 +149,6 @@ def test_http_gives_the_guarantee_or_an_error(cluster, monkeypatch):
         assert "the index is at" in web.get("status?consistency=linearizable", 503)["detail"]
 
 
-@pytest.mark.slow
 def test_a_chain_engine_offers_only_a_minimum_height():
     with sync.Cluster(validators=1, engine="poa", index=True, processes=False) as cluster:
         height = cluster.ledger("broker-1").transfer("broker-1", "broker-2", CNY, 1).check().height

@@ -105,6 +105,7 @@ def play(core, seed, *, is_shuffled=False):
     return roots
 
 
+@pytest.mark.quick_cases("3")
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_random_writes_read_back_and_are_stored_alike_in_any_order(compiled, seed):
     assert play(_reference, seed) == play(compiled, seed) == play(compiled, seed, is_shuffled=True)
@@ -137,6 +138,7 @@ def play_through_cache(core, seed):
     return answers
 
 
+@pytest.mark.quick_cases("4")
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_the_cache_of_written_instructions_changes_no_answer(compiled, seed):
     assert play_through_cache(compiled, seed) == play_through_cache(_reference, seed)

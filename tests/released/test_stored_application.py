@@ -17,6 +17,7 @@ def facts(request, tmp_path, monkeypatch):
     return enter_samples(RECORDED / request.param / "service_samples.tar.xz", tmp_path, monkeypatch)
 
 
+@pytest.mark.quick_cases("fe8463c5---application first.py:DepositBox --application second.py:Upgraded")
 @pytest.mark.parametrize("code", ["--installed", "--application first.py:DepositBox --application second.py:Upgraded"])
 def test_the_store_replays_through_its_upgrade(facts, run, code):
     assert not list(answer_faults([facts["application"]], run(f"verify {code}", "application")["nodes"]))

@@ -24,6 +24,7 @@ def breaks(released):
     return find_breaks(released, present)
 
 
+@pytest.mark.slow
 def test_the_documented_surface_works_or_has_its_upgrade_step(released, breaks):
     steps = upgrade_steps(released["version"])
     missing = [str(each) for each in breaks if not has_step(each, steps)]

@@ -15,6 +15,8 @@ from tests.cli.conftest import p2pledger as p2pledger
 from tests.services.fix.gateway.market import BOND, CASH
 from tests.services.two_firms import BUYER, INTERFACES, SELLER, TODAY, Side, open_firms, set_calendar
 
+pytestmark = pytest.mark.slow
+
 SEEDS = range(int(os.environ.get("P2PLEDGER_SEEDS", "1")))
 
 
@@ -56,7 +58,6 @@ def cluster(tmp_path):
         yield made
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 async def test_no_trade_settles_twice(cluster, tmp_path, p2pledger, seed):
     generator = random.Random(seed)
@@ -93,7 +94,6 @@ def test_the_command_refuses_to_affirm_beside_a_rival(cluster, p2pledger):
         assert (done.code, "the same trade as your B-1" in done.talk) == (code, not options), done.talk
 
 
-@pytest.mark.slow
 async def test_every_interface_applies_the_markets_tolerance(cluster, tmp_path, p2pledger, monkeypatch):
     monkeypatch.setattr("p2pledger.services.fix.gateway.market._CACHE_S", 0)
     assert "is not money" in (await set_calendar(cluster, cash_tolerances=f"{BOND},1")).rule

@@ -71,6 +71,7 @@ def test_an_index_lists_the_page(page: Path) -> None:
     assert page in {file for file, _ in links(index)}, f"add the page to {name_of(index)}"
 
 
+@pytest.mark.slow
 def test_bars_in_the_code_of_a_table_are_escaped() -> None:
     """GitHub ends the cell at such a bar, and drops the rest of the row."""
     rows = [(name_of(page), row) for page in PAGES for row in re.findall(r"^\|.*", prose(page), re.MULTILINE)]

@@ -234,6 +234,7 @@ async def test_a_published_marker_confirms_no_guessed_reference(monkeypatch):
         assert await desk.own(A).enter_pool(A, BOND, 10, once="INV-7") == first
 
 
+@pytest.mark.slow
 async def test_a_withdrawal_that_would_be_refused_publishes_no_note(monkeypatch):
     async with open_desk(BOND) as desk:
         ledger, regulators = desk.ledger, {"authority": "CSRC", "approver": "CBIRC"}

@@ -233,6 +233,7 @@ def test_a_peer_that_drops_a_message_as_expired_does_not_confirm_it():
     assert receiver.received_bytes < 20 * 10_000
 
 
+@pytest.mark.slow
 def test_stored_messages_leave_the_garbage_collector_no_work():
     def count_tracked():
         gc.collect()

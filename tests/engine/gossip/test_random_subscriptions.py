@@ -60,7 +60,7 @@ def run_faults(seed):
     return due
 
 
-@pytest.mark.quick_cases("0", "1")
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("seed", sized(range(6), full=range(1_000)))
 def test_each_due_message_arrives_once_and_in_order_or_is_counted(seed):
     """``Network`` checks the order. Only a message whose origin has died may be lost, except in ``LATE_SEEDS``."""

@@ -72,6 +72,7 @@ def test_a_node_votes_through_an_external_signer(tmp_path: Path) -> None:
         cluster.ledger().do("set_recovery", account="broker-1", guardians="CCDC", threshold=1).check()
 
 
+@pytest.mark.slow
 def test_rekeying_leaves_an_external_signer_only_when_told(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def rekey(*options: object) -> str:
         told = market.tried("A", "node", "rekey", "--yes", *options, "--json").values

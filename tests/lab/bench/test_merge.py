@@ -143,6 +143,7 @@ def test_steady_generators_that_sample_at_different_times_add_up_to_a_steady_rat
     assert joined["series"] == [[ms / 1000, 2 * ms, 2 * ms] for ms in times_ms[1]]
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("stalled", [0, 900])
 def test_a_long_plot_keeps_a_short_stall(stalled: int) -> None:
     steady = dict.fromkeys(range(600), 50)

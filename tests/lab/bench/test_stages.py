@@ -90,6 +90,7 @@ def test_runs_are_weighted_by_their_trades() -> None:
     assert merge([*parts, {}]) == {"p50": {"trades": 4, **{f"{stage}_ms": 4 for stage in STAGES}}}
 
 
+@pytest.mark.slow
 def test_stages_are_printed_and_plotted(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     stored = run("fixed:10", [28.0], stages=breakdown(tmp_path, EVENTS))
     found = results(tmp_path / "results", stored)

@@ -126,6 +126,7 @@ def test_a_plot_has_a_line_for_each_group_with_figures():
             plot_rows(*arguments)
 
 
+@pytest.mark.quick_cases("None")
 @pytest.mark.parametrize("absent", [None, float("nan"), float("inf")])
 def test_a_plot_omits_absent_figures_also_as_pandas_writes_them(absent):
     rows = [{"size": 1, "ms": 3}, {"size": 4, "ms": 5}]

@@ -87,6 +87,7 @@ def test_a_debt_that_falls_without_a_payment_is_found(monkeypatch):
     assert "neither paid nor owed" in findings(alone(6))
 
 
+@pytest.mark.slow
 def test_a_fill_that_no_order_shows_is_found():
     evidence = deepcopy(sound(4))
     at, block = next((at, x) for at, x in enumerate(evidence.changes) if any(map(_is_filled_order, x.rows)))

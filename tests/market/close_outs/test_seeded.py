@@ -37,6 +37,7 @@ BUGS = {
 }
 
 
+@pytest.mark.quick_cases("repo-double call", "repo-late deadline", "option-no call")
 @pytest.mark.parametrize("finding", BUGS, ids=["no call", "double call", "late deadline"])
 @pytest.mark.parametrize(
     ("seed", "business", "rules"),

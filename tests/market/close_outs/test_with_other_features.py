@@ -145,6 +145,7 @@ def test_a_missing_price_does_not_turn_a_defaulted_buyer_into_the_closing_side(w
     world.refuse("bad_repo", repos.CLOSE_OUT, "bob")
 
 
+@pytest.mark.quick_cases("unpriced rights")
 @pytest.mark.parametrize("has_rights", [False, True], ids=["control", "unpriced rights"])
 def test_income_without_a_price_does_not_undo_a_forwards_close_out(has_rights):
     """Bob does not deliver 100 shares that he sold at 2.00. They cost 2.20."""

@@ -63,6 +63,7 @@ def test_a_fed_index_keeps_no_state_and_no_used_files(node, monkeypatch):
     assert node.replayed + node.follower.replayed == 0
 
 
+@pytest.mark.slow
 def test_a_stalled_feed_delays_nothing_and_keeps_few_states(node, monkeypatch):
     entered, resumed = threading.Event(), threading.Event()
     append = FeedWriter.append
@@ -86,6 +87,7 @@ def test_a_stalled_feed_delays_nothing_and_keeps_few_states(node, monkeypatch):
     assert node.follower.replayed == 9
 
 
+@pytest.mark.slow
 def test_a_node_starts_although_the_disk_of_its_index_has_stalled(node, monkeypatch):
     resumed = threading.Event()
     monkeypatch.setattr(FeedWriter, "find_next_height", lambda writer: resumed.wait() and None)
@@ -98,6 +100,7 @@ def test_a_node_starts_although_the_disk_of_its_index_has_stalled(node, monkeypa
     assert node.follower.replayed == 3
 
 
+@pytest.mark.quick_cases("error0")
 @pytest.mark.parametrize("error", [OSError(errno.ENOSPC, "No space left on device"), KeyError("a bug")])
 def test_a_block_that_cannot_be_fed_is_replayed(node, error):
     def index_record(block, *others):

@@ -70,7 +70,7 @@ class Chain:
         assert backwards[::-1] == [entry for entry in streamed if entry[1] <= last]
 
 
-@pytest.mark.quick_cases("0")
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(2))
 def test_readers_agree_with_the_blocks_across_a_migration_merges_pruning_and_restarts(tmp_path, monkeypatch, seed):
     small_runs(monkeypatch)

@@ -160,6 +160,7 @@ def test_a_report_takes_the_place_of_a_pair_from_an_earlier_day(rules_version, r
 # Reports that are linked, or in doubt
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("days", [0, 6])
 def test_a_report_with_another_amount_pays_its_charges_although_the_trade_has_retired(days):
     """The firms' answer is the same on any day before the deadline, and the duty is still due."""
@@ -345,6 +346,7 @@ def test_a_linked_report_affirms_no_sale_at_another_price(way):
     assert (bought(world), world.books.holding(CASH, desk).free) in [(0, 0), (7, 700)]
 
 
+@pytest.mark.quick_cases("0")
 @pytest.mark.parametrize("days", [0, 6])
 def test_a_fee_is_not_covered_by_proceeds_that_only_the_report_states(days):
     """The firms' price is 700, and the venue may take 100 more. Its report says 40,000, all of it for its fee."""

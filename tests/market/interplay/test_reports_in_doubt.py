@@ -70,6 +70,7 @@ def test_a_report_pays_its_charges_until_its_deadline_although_the_window_has_pa
     assert outcome(world) == (7, 12, 5), rule
 
 
+@pytest.mark.quick_cases("settled")
 @pytest.mark.parametrize("way", ["report first", "settled", "retired"])
 def test_the_proceeds_cover_a_raised_fee_only_once(way):
     """Alice's sale brings 700, and her credit line allows 100 more. The firms state a fee of 700, the venue 1,400."""
@@ -134,6 +135,7 @@ def test_a_side_in_doubt_is_told_of_the_retired_trade(is_side_first):
     assert any("it may be the retired trade" in each for each in sentences(world, ALICE)), sentences(world, ALICE)
 
 
+@pytest.mark.quick_cases("another report")
 @pytest.mark.parametrize("end", ["answered", "expired", "another report"])
 def test_a_trade_retires_once_its_report_is_no_longer_in_doubt(end):
     world, (sold, paid) = with_venue(retention_days=1), pair()

@@ -59,6 +59,7 @@ def _play(delay, repo, rules_version):
     return _count_outcome(twin, ("alice", "carol"))
 
 
+@pytest.mark.quick_cases("ended-Stop", "running-Outage", "pledge-Stop", "pledge-Outage")
 @pytest.mark.parametrize("delay", [Stop, Outage])
 @pytest.mark.parametrize(
     ("repo", "rights"), [("ended", [200, 200]), ("running", [200, 200]), ("pledge", [205, 195])], ids=list(REPOS)
@@ -114,6 +115,7 @@ def test_a_delayed_trade_passes_on_the_rights_of_shares_that_a_merger_has_replac
     assert _count_outcome(twin) == ([203, 197], [203, 197])
 
 
+@pytest.mark.quick_cases("traded ex", "dividend")
 @pytest.mark.parametrize(
     "events",
     [
@@ -137,6 +139,7 @@ def test_without_a_delay_units_that_arrive_after_the_cut_off_wait_although_right
     assert _count_lots(twin, "successor", when(4, 23), ("bob", "dave")) == [100, 3]
 
 
+@pytest.mark.quick_cases("CCP", "CASH")
 @pytest.mark.parametrize("market", MARKETS)
 def test_under_version_8_a_delayed_seller_keeps_the_rights_and_owes_their_outturn(market):
     twin = _start(STOP, EXERCISE, ISSUE, replace(SALE, market=market), rules_version=8)

@@ -266,6 +266,7 @@ def test_a_seizure_that_takes_an_earlier_dividend_is_found(monkeypatch):
     assert play(scenario, NEWEST_RULES).findings == ["alice: -4,000,000 cash", "court: +4,000,000 cash"]
 
 
+@pytest.mark.slow
 def test_an_election_that_an_outage_keeps_back_needs_the_grace_period(monkeypatch):
     elections = (Election(when(2, 15), "bob", 1),)
     conversion = Reorganisation(when(0, 8), "bond", 2, "conversion", (("share", "2", 1),), elections)

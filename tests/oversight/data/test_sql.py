@@ -32,6 +32,7 @@ def test_sums_are_exact(ask: Ask) -> None:
     assert ask("select party from parties where party like '%华泰柏瑞%'") == [[FUND]]
 
 
+@pytest.mark.slow
 def test_values_of_all_kinds_are_plain(ask: Ask) -> None:
     assert ask("select 1.50, 'nan'::double, timestamptz '2026-03-02 08:00+08', [1], {a: null}, interval 90 second") == [
         ["1.50", "nan", "2026-03-02T00:00:00Z", [1], {"a": None}, "P0M0DT90S"]

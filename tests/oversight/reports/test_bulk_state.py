@@ -13,6 +13,8 @@ from tests.market.index.fed_walk import FedNode
 from tests.oversight.reports.selections import walked
 from tests.oversight.reports.small_batches import small_batches
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(scope="module")
 def index(tmp_path_factory):

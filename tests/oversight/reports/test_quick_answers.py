@@ -24,6 +24,8 @@ from tests.oversight.data.cached_walks import expected_rows, rows_from_cache
 from tests.oversight.data.trading_days import BOB, made, trading_days
 from tests.oversight.reports.selections import all_pages
 
+pytestmark = pytest.mark.slow
+
 
 @contextmanager
 def reader_of(days, name):
@@ -32,7 +34,6 @@ def reader_of(days, name):
         yield ReadContext(past, past.index.height, until_s=inf, **options)
 
 
-@pytest.mark.slow
 def test_shortcuts_lose_no_trade_while_a_cycle_closes_over_many_blocks(tmp_path, monkeypatch):
     """A gathered trade is open, but has no task. So it is no longer due."""
     monkeypatch.setattr(selected, "_COST", 0)

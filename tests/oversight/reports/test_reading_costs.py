@@ -32,6 +32,8 @@ from tests.market.index.fed_walk import NETWORKS, NODE_KEY, FedNode, founded
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.walk.stage import LEAST_FEE
 
+pytestmark = pytest.mark.slow
+
 ALICE, DAVE = account("alice"), account("dave")
 MONEY = asset_text(CASH)
 QUESTIONS = {

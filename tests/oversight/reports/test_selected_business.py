@@ -146,6 +146,7 @@ def test_a_venue_that_has_lost_its_role_stays_in_the_report(market, tmp_path, mo
             require_whole_trail(context, "party", VENUE, 0)
 
 
+@pytest.mark.quick_cases("matched")
 @pytest.mark.parametrize("is_linked", [False, True], ids=["matched", "linked to a venue's trade"])
 def test_a_payees_trail_has_the_allocations_that_share_its_charge(market, tmp_path, is_linked):
     market.do([RegisterAccount(BROKER, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)], "broker", "csdc")
@@ -325,6 +326,7 @@ def test_a_securitys_trail_has_a_payment_that_named_it_before_its_definition(mar
         require_whole_trail(context, "instrument", isin, market.stage.height)
 
 
+@pytest.mark.slow
 def test_a_pruned_index_selects_the_trades_that_were_open_at_its_first_height(market, tmp_path, monkeypatch):
     small_runs(monkeypatch)
     trades = []

@@ -4,6 +4,8 @@ import pytest
 
 from tests.oversight.reports.selections import compare
 
+pytestmark = pytest.mark.slow
+
 RARE_CASES = {
     1044: "an ISIN in the text of a refused transaction",
     1098: "a refused transaction that names a changed instruction",

@@ -63,6 +63,7 @@ def test_each_kind_of_break_is_listed(desk):
     assert desk.transactions() == sent
 
 
+@pytest.mark.slow
 def test_a_customers_name_is_refused_where_it_may_mean_her_account_at_a_broker(desk):
     desk.run().check()
     (parties := desk.folder / "customers.csv").write_text("name,roles,country,broker\nCarla,investor,DE,broker-1\n")
@@ -79,6 +80,7 @@ def test_a_customers_name_is_refused_where_it_may_mean_her_account_at_a_broker(d
     assert breaks(compare(desk, "Carla;CNY;3")) == [("Carla", "CNY@ICBC", 3, 0)]
 
 
+@pytest.mark.slow
 def test_the_command_drafts_a_mapping_and_lists_the_breaks(desk):
     desk.run().check()
     (path := desk.folder / "custodian.csv").write_text(f"Acct No,Security,Code,Units Held\n0042,Bond,{BOND},1200")

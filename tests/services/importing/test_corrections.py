@@ -24,6 +24,8 @@ from tests.services.importing.imports import ANN, BO, BOND, HEADERS, MARKET, TOD
 from tests.services.importing.imports import desk as desk
 from tests.services.venues.files import directory_of
 
+pytestmark = pytest.mark.slow
+
 SCANS = pytest.mark.parametrize("scans", [True, False], ids=["by a scan", "one by one"])
 
 
@@ -51,7 +53,6 @@ def settle_all(desk: Desk, who: str, bonds: int) -> None:
     desk.wait_for(who, bonds)
 
 
-@pytest.mark.slow
 @SCANS
 def test_pending_trades_are_cancelled_and_rebooked(desk: Desk, monkeypatch, scans: bool) -> None:
     prepare(desk, monkeypatch, scans=scans)
@@ -88,7 +89,6 @@ def test_pending_trades_are_cancelled_and_rebooked(desk: Desk, monkeypatch, scan
     assert desk.holdings(BO) == (2, 500 - 50 - 50 + 7)
 
 
-@pytest.mark.slow
 def test_a_correction_that_finds_no_trade_or_other_terms_is_refused(desk: Desk) -> None:
     prepare(desk)
     run(desk, trade("1", days=2)).check()
@@ -111,7 +111,6 @@ def test_a_correction_that_finds_no_trade_or_other_terms_is_refused(desk: Desk) 
     assert steps(run(desk, later, correct=True, format=Format(references="unique"))) == [("1", "cancel rebook", "done")]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("index", "refused", "cause"), [(False, [3, 4, 5], "the trade was retired"), (True, [], "The trade has settled")]
 )
@@ -136,7 +135,6 @@ def test_corrections_do_not_enter_again_when_their_trades_retire(tmp_path, index
         assert cause in late
 
 
-@pytest.mark.slow
 @SCANS
 def test_a_settled_trade_is_reversed_only_on_request(desk: Desk, monkeypatch, scans: bool) -> None:
     prepare(desk, monkeypatch, scans=scans)
@@ -155,7 +153,6 @@ def test_a_settled_trade_is_reversed_only_on_request(desk: Desk, monkeypatch, sc
     assert ([each.kind for each in with_holdings.discrepancies], with_holdings.breaks) == (["cancelled"], ())
 
 
-@pytest.mark.slow
 def test_a_correction_that_needs_another_key_holds_the_trade_until_it_is_signed(desk: Desk) -> None:
     prepare(desk)
     run(desk, trade("1", days=2), trade("2", days=2), trade("3", quantity=1)).check()
@@ -236,7 +233,6 @@ CORRECTED = [
 """Broker 2 gets 1 + 2 + 4 - 3 bonds. Any wrong trade would bring it 10 or more."""
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("is_closed", "is_entered", "by_both"),
     [(True, True, True), (False, True, False), (False, False, True), (True, False, False)],
@@ -255,7 +251,6 @@ def test_each_side_imports_with_its_own_key(desk: Desk, is_closed: bool, is_ente
     assert bonds_at_the_end(desk) == 104
 
 
-@pytest.mark.slow
 def test_a_side_that_has_signed_an_agents_draft_declines_it_with_the_cancellation(desk: Desk) -> None:
     seller = offices(desk, is_closed=False)[0]
     home = directory_of(desk.cluster, desk.folder / "agent", "CSDC")
@@ -267,7 +262,6 @@ def test_a_side_that_has_signed_an_agents_draft_declines_it_with_the_cancellatio
     assert bonds_at_the_end(desk) == 100
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("sent", "has_both_keys"), [(3, True), (1, False), (5, False)])
 def test_an_interrupted_correction_continues(desk: Desk, monkeypatch, sent: int, has_both_keys: bool) -> None:
     side = (offices(desk, is_closed=False)[0], desk)[has_both_keys]
@@ -294,7 +288,6 @@ def test_an_interrupted_correction_continues(desk: Desk, monkeypatch, sent: int,
     assert bonds_at_the_end(desk) == 104
 
 
-@pytest.mark.slow
 def test_a_correction_of_a_trade_that_a_closed_network_hides_is_refused(desk: Desk) -> None:
     agent = offices(desk, is_closed=True)[0]  # It signs for two customers, but connects as broker 1.
     for path in desk.cluster.directory.glob("keys/*"):
@@ -308,7 +301,6 @@ def test_a_correction_of_a_trade_that_a_closed_network_hides_is_refused(desk: De
     assert run(agent, deal("5", 1) + ";cancelled").check().is_complete, "it would see a trade of its own"
 
 
-@pytest.mark.slow
 @SCANS
 def test_references_that_restart_each_day(desk: Desk, monkeypatch, scans: bool) -> None:
     prepare(desk, monkeypatch, scans=scans)
@@ -333,7 +325,6 @@ RELEASED_SALTS = {
 """By ``reference_salt`` of release 0.3.0."""
 
 
-@pytest.mark.slow
 @SCANS
 def test_trades_of_the_last_release_stay_recognised(desk: Desk, monkeypatch, scans: bool) -> None:
     prepare(desk, monkeypatch, scans=scans)
@@ -355,7 +346,6 @@ def test_trades_of_the_last_release_stay_recognised(desk: Desk, monkeypatch, sca
     assert run(desk, trade("55"), trade("'56")).check().tables["trades"] == Counts(present=2)
 
 
-@pytest.mark.slow
 def test_pence_are_paid_as_pounds_and_vowel_signs_make_names(desk: Desk) -> None:
     ram, rima = "राम शर्मा", "रीमा शर्मा"
     tables = {
@@ -450,7 +440,6 @@ def command(desk: Desk, *words: object):
     return CliRunner().invoke(app, ["import", *map(str, words), "-d", str(desk.cluster.directory)])
 
 
-@pytest.mark.quick_cases("english-options0")
 @pytest.mark.parametrize(("style", "options"), [(english, []), (german, ["--party", ANN]), (chinese, ["--correct"])])
 def test_a_house_style_imports_unedited_and_so_does_its_correction(tmp_path: Path, style, options: list) -> None:
     with started(tmp_path) as cluster:
@@ -476,7 +465,6 @@ def test_a_house_style_imports_unedited_and_so_does_its_correction(tmp_path: Pat
         assert desk.holdings(ANN) == (3_935, Decimal("100006.55"))
 
 
-@pytest.mark.slow
 def test_a_dry_run_drafts_the_mapping(desk: Desk) -> None:
     prepare(desk)
     path, mapping = desk.folder / "ordres.csv", desk.folder / "ordres.toml"
@@ -513,7 +501,6 @@ def test_a_dry_run_drafts_the_mapping(desk: Desk) -> None:
     assert command(desk, *options).exit_code == 0
 
 
-@pytest.mark.slow
 def test_own_sides_are_corrected_in_a_closed_network(desk: Desk) -> None:
     seller, buyer = offices(desk, is_closed=True)
     sells, buys = (Format(own_side=True, defaults={"party": party}) for party in (ONE, TWO))
@@ -524,7 +511,6 @@ def test_own_sides_are_corrected_in_a_closed_network(desk: Desk) -> None:
     settle_all(desk, TWO, 110)
 
 
-@pytest.mark.slow
 def test_default_imports_are_paired_and_reconciled_in_a_closed_network(desk: Desk) -> None:
     seller, buyer = offices(desk, is_closed=True)
     run(seller, trade("A", ONE, TWO, days=2), trade("C", ONE, TWO, 1, days=2)).check()

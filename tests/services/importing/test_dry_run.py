@@ -156,6 +156,7 @@ def test_a_large_import_is_rehearsed_in_parts(cluster, tmp_path, monkeypatch, li
     assert "in parts" in dry.warnings[-1]
 
 
+@pytest.mark.slow
 def test_a_dry_run_warns_if_the_node_cannot_rehearse(cluster, tmp_path, monkeypatch):
     async def refuse(client, *arguments):
         raise RequestFailed("only members may rehearse", code="not_entitled")
@@ -166,6 +167,7 @@ def test_a_dry_run_warns_if_the_node_cannot_rehearse(cluster, tmp_path, monkeypa
     assert "cannot rehearse" in report.warnings[-1]
 
 
+@pytest.mark.slow
 def test_a_dry_run_warns_if_the_node_has_no_time_for_a_row(cluster, tmp_path, monkeypatch):
     answer_only(monkeypatch, 0)
     holdings = [("ICBC", ACTIVE, 1), ("ICBC", UNDESCRIBED, 1)]
@@ -173,6 +175,7 @@ def test_a_dry_run_warns_if_the_node_has_no_time_for_a_row(cluster, tmp_path, mo
     assert "cannot rehearse" in report.warnings[-1]
 
 
+@pytest.mark.slow
 def test_dotted_dates_beside_month_first_ones_are_refused(cluster, tmp_path):
     trade = "T", "01/29/2026", "02.03.2026", "broker-1", "broker-2", ACTIVE, 1, 1, "CNY", ""
     report = import_market_sync(write(tmp_path, {"trades": [trade]}), cluster.directory, dry_run=True)

@@ -10,7 +10,7 @@ from tests.services.importing.files import problems, read
 from tests.services.importing.imports import TODAY, started
 from tests.services.venues.files import directory_of
 
-pytestmark = pytest.mark.usefixtures("no_decimal_context")
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("no_decimal_context")]
 
 ISINS = filter(is_valid_isin, (f"XS98{number:08}" for number in count()))
 OPEN = "units or face amount"
@@ -60,7 +60,6 @@ def expect(report, units, expected):
         assert (report.check().reconciled > 0, units) == (True, expected)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("terms", "headers", "cells", "settings", "expected"),
     [
@@ -199,7 +198,6 @@ def test_a_holding_is_read_as_meant_or_refused(cluster, load, terms, headers, ce
     expect(report, held(cluster, isin), expected)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     ("terms", "headers", "cells", "expected"),
     [
@@ -362,7 +360,6 @@ def test_a_balance_in_pence_is_not_issued_as_pounds(tmp_path):
     assert [cells["quantity"] for _, cells in found[:2]] == ["50", "50"]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
     "identity", [{}, {"own_side": True}, {"references": "content"}, {"references": "content", "whole_days": True}]
 )

@@ -313,6 +313,7 @@ def open_market(ledger: sync.Ledger, **netting: str) -> None:
             ledger.do("join_market", account=party, market="X", money="CNY@ICBC", cap=cap).check()
 
 
+@pytest.mark.slow
 def test_a_row_without_a_calendar_agrees_with_a_trade_in_the_calendar_of_its_register(desk: Desk) -> None:
     desk.run().check()
     with desk.ledger() as ledger:

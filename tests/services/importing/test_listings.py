@@ -11,6 +11,8 @@ from p2pledger.services.importing.drafting import try_draft
 from tests.services.importing.files import questions
 from tests.services.importing.imports import BOND, TODAY, started
 
+pytestmark = pytest.mark.slow
+
 SHARE, FOREIGN = "XS9900000027", "XS9900000035"
 FIRMS = {"party": "broker-1", "counterparty": "broker-2", "settlement_date": "T+2"}
 INSTRUMENTS = f"""instrument,register,name,currency,ticker,cfi

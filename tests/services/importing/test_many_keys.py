@@ -9,6 +9,8 @@ from tests.oversight.reports.conftest import Market
 from tests.round_trips import counted_queries
 from tests.services.importing.imports import ANN, BO, BOND, MARKET, TODAY, Desk, desk, started, trade
 
+pytestmark = pytest.mark.slow
+
 __all__ = ["desk"]
 NAMES = [f"Investor {number}" for number in range(100)]
 CUSTOMERS = {
@@ -23,7 +25,6 @@ def indexes_few_keys(monkeypatch):
     monkeypatch.setattr("p2pledger.client.access.key_folders.MAX_UNINDEXED", 3)
 
 
-@pytest.mark.slow
 def test_the_files_decide_the_round_trips_and_the_keys_that_are_read(desk: Desk, monkeypatch) -> None:
     def check_one_trade() -> int:
         with counted_queries() as queries:

@@ -35,6 +35,7 @@ def test_blotters_a_cent_apart_are_a_break_until_one_is_corrected(firms):
     assert firms.delivered() == 7
 
 
+@pytest.mark.slow
 def test_a_file_without_a_party_is_refused_beside_a_near_trade(firms):
     load_as_operator(firms, SELLER, "S,7,70", own_side=False).check()
     for row in NEAR_ROWS:
@@ -82,6 +83,7 @@ def test_a_blotter_and_a_file_of_both_sides_enter_once_in_one_run(firms):
     assert firms.delivered() == 1
 
 
+@pytest.mark.slow
 def test_disagreeing_drafts_of_one_moment_settle_once(firms):
     def draft_of(ledger, amount):
         legs = [f"{SELLER},{BUYER},{BOND},7", f"{BUYER},{SELLER},CNY@ICBC,{amount}"]

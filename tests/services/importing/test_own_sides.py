@@ -15,6 +15,8 @@ from tests.services.importing.firms import BOND, BUYER, SELLER, Firms, entered
 from tests.services.importing.imports import TODAY, started
 from tests.services.venues.files import directory_of
 
+pytestmark = pytest.mark.slow
+
 
 @pytest.fixture(params=["by a scan", "one by one"])
 def firms(tmp_path, monkeypatch, request):
@@ -24,7 +26,6 @@ def firms(tmp_path, monkeypatch, request):
         yield Firms(cluster, tmp_path)
 
 
-@pytest.mark.slow
 def test_breaks_are_corrected_and_files_enter_once(firms, p2pledger):
     sales = "1,1,10", "2,1,10", "3,4,44", "4,8,96", "5,16,208", "6,32,448", "7,64,960"
     purchases = "2,1,10", "3,1,10", "4,4,45", "5,9,108", "6,16,209", "7,32,448"
@@ -56,7 +57,6 @@ def test_breaks_are_corrected_and_files_enter_once(firms, p2pledger):
     assert firms.load(BUYER, *purchases).trades == {"settled": 5, "pending": 0, "cancelled": 1}
 
 
-@pytest.mark.slow
 def test_a_call_needs_only_the_terms_to_match_an_imported_side(firms):
     firms.load(SELLER, "1,7,70", "2,3,33").check()
     with sync.connect(firms.homes[BUYER]) as ledger:
@@ -68,7 +68,6 @@ def test_a_call_needs_only_the_terms_to_match_an_imported_side(firms):
     assert problem.cause == "trade 2 is on the ledger with the amount 33.00 CNY@ICBC. To correct it, give --correct"
 
 
-@pytest.mark.quick_cases("one by one")
 def test_common_references_and_replacements(firms):
     firms.load(SELLER, "A,1,10,,,X", "B,2,30,,,Y", "C,4,80,,,Z", "D,9,9").check()
     firms.load(BUYER, "X,1,10,,,X", "F,2,30", "G,4,80,,,W", "H,8,800").check()
@@ -76,7 +75,6 @@ def test_common_references_and_replacements(firms):
     assert firms.delivered() == 1 + 2 + 8
 
 
-@pytest.mark.slow
 def test_an_operator_loads_both_files(firms):
     files = firms.file(SELLER, "1,7,70", "2,7,70"), firms.file(BUYER, "2,7,70", "3,7,70")
     trial = import_market_sync(files[0], firms.cluster.directory, dry_run=True)
@@ -88,7 +86,6 @@ def test_an_operator_loads_both_files(firms):
         assert firms.delivered() == 14
 
 
-@pytest.mark.quick_cases("one by one")
 def test_no_row_enters_in_both_ways(firms):
     assert len(firms.load(SELLER, "X,1,10", "Y,2,30", own_side=False).drafts) == 2
     assert entered(firms.load(BUYER, "X,1,10", own_side=False)) == 1  # It signs the seller's draft.
@@ -101,7 +98,6 @@ def test_no_row_enters_in_both_ways(firms):
     assert firms.delivered() == 7
 
 
-@pytest.mark.slow
 def test_a_face_amount_meets_the_other_firms_units(tmp_path):
     with started(tmp_path) as cluster:
         firms, cash = Firms(cluster, tmp_path), cluster.ledger().holdings(SELLER)["CNY@ICBC"]
@@ -120,7 +116,6 @@ def test_a_face_amount_meets_the_other_firms_units(tmp_path):
         assert str(cluster.ledger().holdings(SELLER)["CNY@ICBC"] - cash) == "100230.01"
 
 
-@pytest.mark.slow
 def test_a_chance_likeness_hides_no_break(tmp_path):
     with started(tmp_path) as cluster:
         firms = Firms(cluster, tmp_path)
@@ -130,7 +125,6 @@ def test_a_chance_likeness_hides_no_break(tmp_path):
         assert {each.ours.own_reference: each.theirs.own_reference for each in breaks} == {"A": "1", "B": "2"}
 
 
-@pytest.mark.slow
 def test_an_operator_loads_two_files_of_sellers_and_buyers(tmp_path, p2pledger):
     with started(tmp_path) as cluster:
         firms, path = Firms(cluster, tmp_path), tmp_path / "trades.csv"
@@ -146,7 +140,6 @@ def test_an_operator_loads_two_files_of_sellers_and_buyers(tmp_path, p2pledger):
         assert firms.delivered() == 7
 
 
-@pytest.mark.slow
 def test_rows_are_not_mistaken_for_other_versions_or_trades(firms):
     firms.load(SELLER, "1,1,10,,,2", "A,4,45", "C,8,96,,,T").check()
     assert entered(firms.load(SELLER, "2,1,10,,,3")) == 1  # Its own reference is the common one of another trade.
@@ -165,7 +158,6 @@ def test_rows_are_not_mistaken_for_other_versions_or_trades(firms):
     assert firms.delivered() == 1 + 1 + 4 + 8
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("event", ["retirement", "split", "date"])
 def test_a_file_loads_again_after_its_side_has_changed(tmp_path, event):
     overrides = {"retention_days": 1, "duplicate_window_days": 30} if event == "retirement" else {}
@@ -197,7 +189,6 @@ def instruct(firms, by, quantity, amount, **terms):
     return firms.cluster.ledger().do("instruct", by=by, settle_day=str(firms.due), legs=legs, **terms).check().made
 
 
-@pytest.mark.slow
 def test_an_import_does_not_restate_the_side_of_another_interface(firms):
     instruct(firms, SELLER, 1, 10, own_reference="1", salt="11" * 16)  # A FIX session has its own salts.
     instruct(firms, SELLER, 64, 99, own_reference="2", salt="22" * 16, trade_day=str(TODAY - timedelta(1)))
@@ -208,7 +199,6 @@ def test_an_import_does_not_restate_the_side_of_another_interface(firms):
     assert firms.delivered() == 3
 
 
-@pytest.mark.slow
 def test_the_library_does_not_affirm_beside_a_rival(tmp_path, p2pledger):
     with started(tmp_path) as cluster:
         firms, ledger, steps = Firms(cluster, tmp_path), cluster.ledger(), []
@@ -255,7 +245,6 @@ def test_a_correction_keeps_the_change_that_a_clerk_makes_meanwhile(tmp_path, mo
         assert ledger.client.transact([affirm], *ledger.signing([affirm])).reason is Reason.TERMS_DIFFER
 
 
-@pytest.mark.slow
 def test_a_row_keeps_the_commission_of_its_side_or_says_what_to_do(tmp_path, p2pledger):
     with started(tmp_path) as cluster:
         firms = Firms(cluster, tmp_path)
@@ -274,7 +263,6 @@ def test_a_row_keeps_the_commission_of_its_side_or_says_what_to_do(tmp_path, p2p
         assert "charge" in shown
 
 
-@pytest.mark.slow
 def test_a_corrected_side_keeps_its_fee_or_the_row_is_refused(tmp_path, p2pledger):
     with started(tmp_path) as cluster:
         firms = Firms(cluster, tmp_path)

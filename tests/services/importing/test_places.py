@@ -61,6 +61,7 @@ def market(request, tmp_path):
         yield Market(cluster, tmp_path)
 
 
+@pytest.mark.quick_cases("place_of_trade")
 @pytest.mark.parametrize("header", ["place_of_trade", "Venue"])
 def test_a_column_states_each_rows_place(market, header):
     market.report(1, 4)

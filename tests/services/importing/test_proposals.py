@@ -65,6 +65,7 @@ def test_only_columns_that_can_change_what_settles_stay_questions(tmp_path):
     assert found == {"Client": "party", **dict.fromkeys(harmless, "ignore")}
 
 
+@pytest.mark.slow
 def test_an_empty_column_is_left_out_until_it_is_filled(tmp_path):
     header, rows = "Gross Amount,Venue Levy,Annulé", ["500,0.00,"] * 1_200
     columns = proposals(tmp_path, table(header, *rows))

@@ -19,6 +19,7 @@ def firms(tmp_path):
         yield Firms(cluster, tmp_path)
 
 
+@pytest.mark.slow
 def test_a_ledger_that_is_too_large_for_a_scan_is_recognised_from_one_page(firms, monkeypatch):
     rows = [f"R-{number},1,{10 + number}" for number in range(200)]
     assert entered(firms.load(SELLER, *rows)) == 200
@@ -56,6 +57,7 @@ def test_changed_rejected_and_missing_trades_are_listed(firms, p2pledger):
         report.check()
 
 
+@pytest.mark.slow
 def test_a_partial_blotter_gives_the_same_exit_code_at_each_load(firms, p2pledger):
     firms.load(SELLER, "S-1,7,70").check()
     words = "import", firms.file(SELLER, "S-2,8,90"), "-d", firms.homes[SELLER]
@@ -73,6 +75,7 @@ def test_a_reversed_trade_needs_no_row(firms):
     assert firms.load(SELLER, "A,1,10", own_side=False).discrepancies == ()
 
 
+@pytest.mark.slow
 def test_a_file_of_corrections_and_new_rows_misses_nothing(firms):
     firms.load(SELLER, "A,1,10", "B,2,20", "C,4,40").check()
     for _ in range(2):
@@ -156,6 +159,7 @@ def test_a_row_from_before_a_split_states_the_old_units(firms):
         assert (entered(report), report.discrepancies) == (0, ())
 
 
+@pytest.mark.slow
 def test_a_row_in_a_break_fails_the_import_and_a_waiting_side_does_not(firms, p2pledger):
     def load(party, *rows, options=()):
         done = p2pledger("import", firms.file(party, *rows), "-d", firms.homes[party], "--json", *options)

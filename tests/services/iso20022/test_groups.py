@@ -82,6 +82,7 @@ def test_a_group_has_two_commits_and_few_round_trips(office: Office, monkeypatch
         assert queries.total() < 64, queries
 
 
+@pytest.mark.slow
 def test_a_group_looks_up_its_signers_once_for_each_account(office: Office, monkeypatch) -> None:
     lookups, fetch = [], Gateway._fetch_signers
     monkeypatch.setattr(Gateway, "_fetch_signers", lambda *given: lookups.append(given) or fetch(*given))
@@ -94,6 +95,7 @@ def test_a_group_looks_up_its_signers_once_for_each_account(office: Office, monk
     assert len(lookups) == 2  # Keys may change between groups.
 
 
+@pytest.mark.slow
 def test_the_next_group_is_parsed_once_before_the_present_one_ends(office: Office, monkeypatch) -> None:
     steps, parse, text = [], parsing.parse_message, commands._outcome_text
     monkeypatch.setattr(parsing, "parse_message", lambda body: steps.append("parse") or parse(body))
@@ -156,6 +158,7 @@ def test_a_kill_at_any_step_loses_and_doubles_nothing(office: Office, cluster, m
     assert list(map(count_on_ledger, names)) == [1] * len(names)
 
 
+@pytest.mark.slow
 def test_many_status_advices_come_from_one_command(office: Office, tmp_path: Path) -> None:
     send(office, bulk_file(office, ("S1",), ("S/2",), ("S3", "CND100000017", "XS0000000009")))
     names = "S1-S", "S/2-S", "S3-S"

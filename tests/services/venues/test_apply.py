@@ -132,6 +132,7 @@ def test_edits_show_as_differences_and_extras_stay_unless_pruned(cluster, tmp_pa
     assert ask(cluster, "book", book).statement.line.reference_price == "20.00"
 
 
+@pytest.mark.slow
 def test_a_list_loses_items_only_when_pruned(cluster, tmp_path):
     def apply(holidays, **options):
         calendar = CALENDAR.replace("XBER", "XLST") + f"holidays = {holidays}\n"
@@ -174,6 +175,7 @@ def test_a_run_that_is_cut_off_continues(cluster, tmp_path):
     assert changes(run(tmp_path, text, home)) == []
 
 
+@pytest.mark.slow
 def test_the_command_says_who_is_next_and_prints_a_bad_default_once(cluster, tmp_path):
     def command(text, *arguments):
         (tmp_path / "v.toml").write_text(text + venue("North", 400) + venue("South", 401))

@@ -112,6 +112,7 @@ def test_the_party_its_key_and_its_permissions(cluster, tmp_path):
         ledger.do("drop_permission", by="CSDC", name="no-halts").check()
 
 
+@pytest.mark.slow
 def test_the_network_its_rules_an_expulsion_and_the_index(cluster, tmp_path):
     text, members = "[venues.Harbour]", [MemberPlan("Harbour", ("venue",))]
     started = partial(sync.Cluster, 1, brokers=0, members=members, processes=False, opening=False, index=False)

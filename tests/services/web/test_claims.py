@@ -20,6 +20,7 @@ def post(web, path, body=b""):
     return json.loads(web.ask(f"/api/v1/{path}", "POST", body)[1])
 
 
+@pytest.mark.slow
 def test_a_late_claim_needs_accepted_risk(cluster, web):
     ledger = cluster.ledger()
     claim, payment = signed_claim(ledger, b"nearly late", "55s"), ledger.sign(ledger.draft_of([transfer_call()]))

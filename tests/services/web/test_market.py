@@ -12,13 +12,14 @@ from p2pledger.sync import Cluster
 from tests.services.web.conftest import PREFIX, Web
 from tests.services.web.market import BOND, CASH, SHARE
 
+pytestmark = pytest.mark.slow
+
 
 def paged(web: Web, path: str) -> list[Any]:
     page = web.get(path)
     return page["lines"] + (paged(web, page["next"].removeprefix(f"{PREFIX}/api/v1/")) if page["next"] else [])
 
 
-@pytest.mark.slow
 def test_each_open_trade_is_in_one_queue_once(explorer: Web) -> None:
     def codes(path: str) -> list[tuple[str, str]]:
         return sorted((one["line"]["reference"], one["line"]["code"]) for one in paged(explorer, path))
@@ -29,7 +30,6 @@ def test_each_open_trade_is_in_one_queue_once(explorer: Web) -> None:
     assert codes("due?party=broker-3") == []
 
 
-@pytest.mark.slow
 def test_the_cash_ladder_has_trades_contracts_and_income(explorer: Web) -> None:
     answer = explorer.get("parties/broker-1/ladder")
     [ladder], today = answer["lines"], date.fromisoformat(answer["at"]["time"][:10])
@@ -86,7 +86,6 @@ def test_a_statement_adds_up(explorer: Web) -> None:
     assert (found["adds_up"], found["lines"][-1]["balance"]) == (True, "10201255.00")
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("limit", [1, 7])
 def test_the_pages_of_a_statement_join_to_the_whole(explorer: Web, limit: int) -> None:
     path = "parties/broker-1/statement?first=2020-01-01"
@@ -107,7 +106,6 @@ def test_the_pages_of_a_statement_join_to_the_whole(explorer: Web, limit: int) -
     assert closings == [*(held(page, "opening") for page in pages), held(whole, "closing")]
 
 
-@pytest.mark.slow
 def test_the_feed_comes_in_pages_also_within_a_block(market: Cluster, explorer: Web) -> None:
     sale = {"seller": "broker-7", "security": BOND, "quantity": 3, "price": f"300 {CASH}"}
     sales = [("trade", {**sale, "buyer": f"broker-{number}"}) for number in (5, 6, 8)]
@@ -142,7 +140,6 @@ def test_reports(explorer: Web) -> None:
     assert {(line["debtor"], line["gross"]) for line in owed} == {("broker-3", "1500000"), ("broker-1", "1518750.00")}
 
 
-@pytest.mark.slow
 def test_a_slow_link_shows_as_a_delay(market: Cluster, explorer: Web) -> None:
     for other in ("CCDC", "CSDC", "VENUE-B"):  # Else its blocks could come sooner by a detour.
         market.delay(other, "VENUE-A", 120)

@@ -24,6 +24,7 @@ from tests.sizes import sized
 CHECKS = "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance"
 
 
+@pytest.mark.slow
 def test_every_resource_answers_within_its_schema(market: Cluster, explorer: Web, objects: dict[str, str]) -> None:
     """Made-up names mostly meet a 404. These are real ones, so each resource has to give a full answer."""
     draft = market.ledger("broker-1").draft(

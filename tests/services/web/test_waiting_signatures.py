@@ -12,6 +12,8 @@ from tests.client.api.market_calls import BOND, CASH
 from tests.cluster.loans import after
 from tests.services.venues.files import directory_of
 
+pytestmark = pytest.mark.slow
+
 SELLER, BUYER, COLLEAGUE = "broker-5", "broker-6", "broker-7"
 
 

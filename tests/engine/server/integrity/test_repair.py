@@ -325,6 +325,7 @@ async def test_a_peers_snapshot_replaces_a_block_without_a_good_copy(tmp_path: P
     assert heights(config, "store_damaged") == [block.height]
 
 
+@pytest.mark.slow
 async def test_a_pruned_node_without_snapshots_gets_one_from_above_its_chain(
     tmp_path: Path, scrubs_at_once: None
 ) -> None:

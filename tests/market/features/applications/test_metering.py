@@ -73,6 +73,7 @@ def test_collections_that_contain_themselves_are_not_compared(tmp_path, use):
 CYCLES = "a, b = {}, {}\na['self'], b['self'] = a, b\n"
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "use",
     [

@@ -119,6 +119,7 @@ def test_only_a_bonds_own_debts_in_the_same_money_rank_before_its_coupon(unfunde
     assert world.free("alice", CASH) == 50_060
 
 
+@pytest.mark.quick_cases("splits0")
 @pytest.mark.parametrize("splits", [[(1, 8)], [(1, 8), (1, 5)], [(2, 1), (1, 16), (4, 1)]])
 def test_a_serviced_bond_pays_each_holder_the_same_after_any_splits(splits):
     """Ratios are new to old. A coupon is announced at the time of each split."""

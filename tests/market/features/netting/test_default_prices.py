@@ -65,6 +65,12 @@ def test_a_price_is_valid_up_to_the_markets_greatest_age(age, price_day, is_vali
     assert (state(world, sale).is_open, outcome(world)) == ((False, (2_000, 8_000)) if is_valid else (True, (0, 0)))
 
 
+@pytest.mark.quick_cases(
+    "in the first hour-CASH",
+    "the day's price on the next morning-GROSS",
+    "a later day's, after the trade has failed-GROSS",
+    "a later day's, after the trade has failed-BOTH",
+)
 @pytest.mark.parametrize("mode", NettingMode, ids=lambda mode: mode.name)
 @pytest.mark.parametrize(
     ("published_ms", "price_day", "wait_ms"),
@@ -126,6 +132,7 @@ def test_a_trade_that_has_long_been_failing_outlasts_the_wait(mode):
     assert (state(world, sale).rule, outcome(world)) == (CLOSED_OUT, (5_000, 5_000))
 
 
+@pytest.mark.quick_cases("BOTH")
 @pytest.mark.parametrize("mode", NettingMode, ids=lambda mode: mode.name)
 def test_a_waiting_trade_can_settle_and_the_default_then_ends(mode):
     world = market(mode)

@@ -42,6 +42,7 @@ def test_a_burst_of_trades_does_not_pay_for_a_young_round():
     assert remaining(world) & old
 
 
+@pytest.mark.quick_cases("16-settled", "100-cancelled")
 @pytest.mark.parametrize("backlog", ["settled", "cancelled"])
 @pytest.mark.parametrize("stopped_hours", [16, 100])
 def test_after_a_long_stop_a_block_retires_little_more_than_the_last_one_entered(monkeypatch, backlog, stopped_hours):

@@ -38,6 +38,7 @@ A, B = ACCOUNTS["a"], ACCOUNTS["b"]
 # Accounts
 
 
+@pytest.mark.quick_cases("(3, 0, 1, 2)")
 @pytest.mark.parametrize("order", list(permutations(range(4))), ids=str)
 def test_a_held_house_purchase_and_a_customers_equal_one_keep_their_own_fills(order):
     world, house, customer = market(), side("b", "HOUSE"), side("b", "CUSTOMER", buyer="b/2")

@@ -33,6 +33,14 @@ from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.trading import TODAY, affirm, dvp, instruct, leg, state
 
 
+@pytest.mark.quick_cases(
+    "both-later-(1, 0, 2)",
+    "both-later-(1, 2, 0)",
+    "both-later-(2, 0, 1)",
+    "venue-at once-(2, 1, 0)",
+    "reference-later-(0, 1, 2)",
+    "reference-later-(0, 2, 1)",
+)
 @pytest.mark.parametrize("order", list(permutations(range(3))), ids=str)
 @pytest.mark.parametrize("settle_day", [TODAY, TODAY + 2], ids=["at once", "later"])
 @pytest.mark.parametrize(

@@ -91,6 +91,7 @@ def deferred(world):
     return [key[33:65] for key, _ in world.books.rows(DeferredAttempt)]
 
 
+@pytest.mark.quick_cases("frozen asset", "two freezes")
 @pytest.mark.parametrize("obstacle", OBSTACLES)
 def test_stopped_trades_give_way_in_the_core_as_in_python(obstacle):
     world = market()
@@ -101,6 +102,7 @@ def test_stopped_trades_give_way_in_the_core_as_in_python(obstacle):
     assert deferred(world) == sorted(trades)[:DEFERRED]
 
 
+@pytest.mark.quick_cases("frozen party", "ineligible buyer")
 @pytest.mark.parametrize("obstacle", ["frozen account", "frozen party", "ineligible buyer", "customers' units"])
 def test_so_do_trades_with_charges(obstacle):
     world = market()

@@ -137,7 +137,7 @@ def described(official, layout, table, given):
     return fields
 
 
-@pytest.mark.quick_cases("5.0SP2")
+@pytest.mark.slow
 @versions
 async def test_all_descriptions_together_change_nothing(site, shared_data, version, monkeypatch):
     official = published(shared_data, version)[0]

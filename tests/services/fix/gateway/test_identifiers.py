@@ -111,7 +111,7 @@ async def test_a_firms_order_in_a_released_store_stays_its_own(site):
         await hub.report("B", "4", "4", 0, 0, OrderQty=1)
 
 
-@pytest.mark.quick_cases("False")
+@pytest.mark.slow
 @pytest.mark.parametrize("reuses", [False, True])
 async def test_a_restored_store_gives_a_recovered_order_to_its_firm(site, reuses):
     tenant = site.tenant(VENUE, session("HUB", ["broker-1"], reuse_order_ids=reuses))

@@ -258,6 +258,7 @@ async def test_cancel_on_disconnect_outlasts_a_locked_call(site, caplog):
             await one.report("A", "4", "4", 0, 0, "on disconnect", OrigClOrdID=None)
 
 
+@pytest.mark.slow
 async def test_a_restored_store_cancels_the_orders_that_it_recovers(site):
     tenant = site.tenant(VENUE, session("ONE", ["broker-1"]))
     async with site.gateway(tenant):
