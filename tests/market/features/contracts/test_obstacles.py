@@ -9,12 +9,15 @@ from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind
+from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
+from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.names import asset_text
 from tests.market.features.contracts.contracts import agreed, forward, row_of
-from tests.market.features.contracts.endings import ALICE, BOB, bullet, leave, market, on, sign
+from tests.market.features.contracts.endings import ALICE, BOB, bullet, finish, leave, market, on, sign
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
@@ -33,15 +36,51 @@ from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account
 from tests.market.trading import TODAY, at
 
 RUNNING, LATE = ContractStatus.RUNNING, ContractStatus.LATE
+CSDC = account("csdc")
 
 
-def test_a_seller_does_not_default_if_a_restricted_successor_cannot_be_delivered():
+@pytest.mark.parametrize(
+    "rules",
+    [RestrictTransfers(ISSUER, NEW_SHARE, CASH), SetHolderRules(CSDC, NEW_SHARE, ("qualified",))],
+    ids=["restriction", "holder rules"],
+)
+def test_a_seller_neither_delivers_nor_defaults_while_the_rules_of_a_successor_forbid_it(rules):
     world = with_outturns(market())
     identifier = sign(world, forward(currency=asset_text(SHARE), maturityDate=on(1, "12:00"), gracePeriod="P0D"))
-    world.do([Issue(SHARE, BOB, 20), RestrictTransfers(ISSUER, NEW_SHARE, CASH)], "issuer", "csdc")
+    world.do([Issue(SHARE, BOB, 20), rules], "issuer", "csdc")
     reorganise(world, terms_of(ReorganisationKind.MERGER, outturn(NEW_SHARE, 1)))
     run(world, at(TODAY + 1, 14, 1))
     assert (row_of(world, identifier).status, world.free("bob", NEW_SHARE)) == (LATE, 20)
+
+
+def test_rights_that_have_lapsed_without_a_price_are_paid_once_it_is_published():
+    world = with_outturns(market())
+    identifier = sign(world, forward(currency=asset_text(SHARE), maturityDate=on(1, "12:00")))
+    reorganise(world, MANDATORY["lapse_of_rights"])
+    run(world, at(TODAY + 1, 12, 30))
+    assert row_of(world, identifier).status is LATE
+    world.do(PublishValue(CSDC, asset_text(SHARE), TODAY, "6"), "csdc")
+    assert finish(world, identifier) == ("ended", {CASH: 20 * 600 - 9_950}, {})
+
+
+@pytest.mark.parametrize("first", ["alice", "bob"])
+def test_a_late_seller_of_free_rights_owes_their_shares_if_its_buyer_could_have_elected_them(first):
+    """Only Alice may hold the new share."""
+    world = with_outturns(market())
+    identifier = sign(world, forward(currency=asset_text(SHARE), maturityDate=on(0, "23:30")), first)
+    claim = IssueClaim(CSDC, ALICE, "qualified", "yes", 0)
+    trust = TrustIssuer(CSDC, "qualified", CSDC, True)
+    world.do([trust, claim, SetHolderRules(CSDC, NEW_SHARE, ("qualified",))], "csdc")
+    reorganise(world, terms_of(ReorganisationKind.EXERCISE, outturn(NEW_SHARE, 1)))
+    assert {each.asset: each.total for each in row_of(world, identifier).owed} == {CASH: 9_950, NEW_SHARE: 20}
+
+
+def test_under_version_4_nobody_defaults_while_the_buyer_may_not_hold_the_bonds():
+    world = market(rules_version=4)
+    identifier = sign(world, forward(maturityDate=on(0, "12:00"), gracePeriod="P0D"))
+    world.do(SetHolderRules(CSDC, BOND, ("qualified",)), "csdc")
+    run(world, at(TODAY, 13, 1))
+    assert (row_of(world, identifier).status, world.free("alice", CASH)) == (LATE, 50_000)
 
 
 def test_under_version_4_no_money_moves_while_the_bonds_are_suspended():
