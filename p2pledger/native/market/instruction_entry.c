@@ -232,7 +232,7 @@ static int is_side(const struct p2l_instruction *row)
     return row != nullptr && row->origin == ORIGIN_PARTY && row->counterparty != nullptr && row->own_reference_size > 0;
 }
 
-/* Whether a venue was ever enabled for one of these assets. Otherwise no report can concern their trades. */
+/* Whether a venue was ever enabled for one of these assets. Rules version 9 lists only their trades for reports. */
 static int may_have_venue(const struct p2l_state *state, const struct p2l_leg *legs, const uint64_t *kinds, int count)
 {
     for (int i = 0; i < count; i++)
@@ -258,12 +258,15 @@ static int list_as_unreported(struct p2l_dealings *dealings, const struct p2l_in
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
     int count, has_key;
-    if (!knows_places(dealings) || !((is_side(row) && !row->is_otc) || (is_side(pair) && !pair->is_otc)) ||
-        !p2l_has_prefix(state, VENUES, nullptr, 0))
+    if (!knows_places(dealings) || !((is_side(row) && !row->is_otc) || (is_side(pair) && !pair->is_otc)))
+        return 1;
+    if (!links_exactly(dealings) && !p2l_has_prefix(state, VENUES, nullptr, 0))
         return 1;
     if ((count = read_legs(state, row->id, legs, kinds)) < 0)
         return 0;
-    if ((has_key = may_have_venue(state, legs, kinds, count) ? p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count) : 0) <= 0)
+    if (!links_exactly(dealings) && !may_have_venue(state, legs, kinds, count))
+        return 1;
+    if ((has_key = p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count)) <= 0)
         return has_key == 0;
     if (may_be_relabelled(dealings, row, legs, count) ||
         (dealings->rules_version < GATE_DEFINED_PRICE && !p2l_charges_infer(state, legs, kinds, count, nullptr)))

@@ -77,7 +77,7 @@ def _list_for_later_instructions(books: Books, block: BlockContext, identifier: 
     """List a new trade by its common reference and by its terms, so that a later side or report can find it."""
     if block.has(Gate.FIRMS_MATCH) and (key := key_of(books, identifier, row)):
         list_trade(books, key, identifier, row)
-    if row.pair and books.is_empty(Table.VENUES):
+    if row.pair and not block.has(Gate.EXACT_LINKS) and books.is_empty(Table.VENUES):
         return  # Only a venue's report would seek a pair by its terms.
     if block.has(Gate.PLACE_OF_TRADE) and (key := subject_of(books, identifier, row)):
         list_by_terms(books, key, identifier, row)

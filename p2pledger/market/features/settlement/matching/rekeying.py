@@ -73,7 +73,11 @@ lazy from p2pledger.market.features.settlement.matching.placing import (
 )
 lazy from p2pledger.market.features.settlement.matching.venue_reports import pass_venue, place_report
 lazy from p2pledger.market.features.settlement.trade.parts import Pieces, is_live
-lazy from p2pledger.market.features.settlement.upgrades.earlier_prices import mark_earlier_date, move_to_present_terms
+lazy from p2pledger.market.features.settlement.upgrades.earlier_prices import (
+    list_for_first_venue,
+    mark_earlier_date,
+    move_to_present_terms,
+)
 lazy from p2pledger.market.features.settlement.upgrades.earlier_trades import list_existing_trade
 
 PAGE_ROWS: Final = 128
@@ -170,7 +174,10 @@ def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: Instru
         _list_bookings(books, block, identifier, row)
     if row.situation is Situation.ALLOCATED and row.venue:  # Version 9 gives it only to a block's own allocations.
         pass_venue(books, block, identifier, row.venue)
-    if move_to_present_terms(books, block, identifier, row) and (subject := subject_of(books, identifier, row)):
+    has_other_price = move_to_present_terms(books, block, identifier, row)
+    if is_live(books, identifier, row):
+        list_for_first_venue(books, block, identifier, row)
+    if has_other_price and (subject := subject_of(books, identifier, row)):
         for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:
             offer_trade(books, block, side, identifier)
         return row.leg_count

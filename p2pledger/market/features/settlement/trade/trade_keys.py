@@ -442,12 +442,13 @@ def list_by_terms(
 ) -> None:
     """List a trade by its terms, if anybody may seek it. ``kept`` are the legs of its former listing.
 
-    Sides seek a venue's trade, or another that ``is_reported``. Reports seek the firms' own trades.
+    Sides seek a venue's trade, or another that ``is_reported``. Reports seek the firms' own trades, even in a
+    security that has no venue yet: one may be enabled later, and report the day's trades. Rules version 9 omits those.
     """
     class_ = 0
     if is_reported or trade.origin is Origin.VENUE:
         class_ = unbooked_by_terms(books, key, identifier, trade)
-    elif not trade.venue and any(venues_of(books, key.security)):
+    elif not trade.venue and (price_height(books) or any(venues_of(books, key.security))):
         class_ = 0 if all(side.otc for side in record_of(books, identifier, trade).sides) else UNREPORTED
     if class_:
         kept = kept or agreed_legs(books, identifier, trade)

@@ -33,8 +33,10 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     KeyedInstruction,
     TradeKey,
     add_search_work,
+    find_by_terms,
     find_listing,
     former_terms_key,
+    list_by_terms,
     may_have_earlier_trades,
     scan_any_cash,
     subject_of,
@@ -45,6 +47,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
 from p2pledger.market.rule import BlockContext
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
+from p2pledger.primitives.text.dates import DAY_MS
 
 
 def at_any_cash(
@@ -118,6 +121,20 @@ def move_to_present_terms(books: Books, block: BlockContext, identifier: TradeId
         if still_seeking:
             books.put(KeyedInstruction, terms_key(books, key, trade, legs).row_key(still_seeking, identifier), listing)
     return True
+
+
+def list_for_first_venue(books: Books, block: BlockContext, identifier: TradeId, trade: InstructionRow) -> None:
+    """List a live trade of the firms that version 9 has omitted, because its security had no venue then.
+
+    A report's settlement date cannot lie in the past, so older trades need no listing.
+    """
+    is_past = trade.settle_day + 1 < block.time_ms // DAY_MS  # A market's date can be behind UTC.
+    if is_past or trade.place_of_trade or (key := subject_of(books, identifier, trade)) is None:
+        return
+    present = agreed_legs(books, identifier, trade) or legs_of(books, identifier)
+    legs = _listed_legs(books, block, key, identifier, present)
+    if not find_by_terms(books, terms_key(books, key, trade, legs), identifier, (UNREPORTED,)):
+        list_by_terms(books, key, identifier, trade, () if legs == present else legs)
 
 
 def _listed_legs(

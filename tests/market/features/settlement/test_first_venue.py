@@ -1,0 +1,73 @@
+"""A security's first venue may report a trade that the firms have matched before (docs/reference/matching-rules.md)."""
+
+import pytest
+
+from p2pledger.primitives.chain.transactions import Define, Issue
+from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.names import AssetKind, asset_id
+from tests.market.features.settlement.written_trades import (
+    ACCOUNTS,
+    ASSETS,
+    SSE,
+    cancellations,
+    consents,
+    market,
+    pair,
+    report,
+    send,
+    status,
+    upgrade,
+)
+from tests.market.market_world import account
+from tests.market.trading import TODAY, at
+
+UNLISTED = asset_id("US88160R1014@CSDC")
+
+
+@pytest.fixture(autouse=True)
+def _trade_a_security_without_a_venue(monkeypatch):
+    monkeypatch.setitem(ASSETS, "shares", UNLISTED)
+
+
+def market_with(units, rules_version):
+    world = market(rules_version)
+    world.do(Define(UNLISTED, AssetKind.SECURITY, 0, account("issuer"), "Unlisted"), "csdc", "issuer")
+    send(world, Issue(UNLISTED, ACCOUNTS["a"], units), *consents("a", "b"))
+    return world
+
+
+def run_until(world, hour):
+    world.pass_days((at(TODAY, hour) - world.now_ms) / at(1))
+
+
+def enable_venue(world):
+    world.do(SetVenue(account("csdc"), UNLISTED, SSE, True), "csdc")
+
+
+def bought(world):
+    run_until(world, 20)
+    return world.books.holding(UNLISTED, ACCOUNTS["b"]).free
+
+
+@pytest.mark.parametrize("matched_under", [9, 10])
+@pytest.mark.parametrize(("hour", "units"), [(10, 12), (15, 12), (15, 4)], ids=["open", "settled", "settled in part"])
+def test_the_report_is_in_doubt_and_the_trade_settles_once(matched_under, hour, units):
+    world = market_with(units, matched_under)
+    send(world, *pair())
+    run_until(world, hour)
+    assert world.books.holding(UNLISTED, ACCOUNTS["b"]).free == (min(units, 6) if hour == 15 else 0)
+    upgrade(world)
+    enable_venue(world)
+    send(world, made := report(), Issue(UNLISTED, ACCOUNTS["a"], 12))
+    assert status(world, made) == "in doubt"
+    send(world, *cancellations(made.id, "a", "b"))
+    assert (status(world, made), bought(world)) == ("linked", 6)
+
+
+@pytest.mark.parametrize(("rules_version", "terms"), [(10, {"otc": True}), (9, {})], ids=["otc", "version 9"])
+def test_otherwise_the_report_is_a_further_trade(rules_version, terms):
+    world = market_with(12, rules_version)
+    send(world, *pair(**terms))
+    enable_venue(world)
+    send(world, report())
+    assert bought(world) == 12
