@@ -7,8 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from p2pledger.market.conditions.markets import market_of
 from p2pledger.market.features.netting import novation
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import InstructionRow, legs_of
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket, PostCover, WithdrawCover, side_id
@@ -34,6 +35,7 @@ def is_novated(world, identifier):
 def test_only_a_trade_in_securities_is_guaranteed(asset, expected):
     world = cleared()
     world.do(made := traded([leg("alice", "bob", asset, 1), leg("bob", "alice", CASH, 100)]), "sse")
+    assert novation.is_guaranteed(world.books, market_of(world.books, NET), legs_of(world.books, made.id)) == expected
     assert is_novated(world, made.id) == expected
 
 
