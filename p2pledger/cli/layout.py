@@ -548,7 +548,10 @@ AFTER_REFUSAL: Final = {
         "If it is in a draft, sign or decline that draft. If it is a side, the draft's poster imports its "
         "file again. If it is entered, nothing is left to do. Post a further deal with --separate"
     ),
-    "ambiguous_affirmation": "Name your booking with --own-reference. If you have none, reject their instruction",
+    "ambiguous_affirmation": (
+        "Name your booking with --own-reference. If you have none, reject their instruction. For a venue's report "
+        "in doubt, give --separate if it is a further trade, or else cancel it"
+    ),
     "price_unclear": "End each money leg with ',price' or ',charge'; see 'p2pledger docs charges'",
     "not_matched": "'p2pledger instruction show' shows why. For a side that differs from its trade, name the trade",
     "on_hold": (
