@@ -144,7 +144,10 @@ def _add_proposals(report: Findings, format: Format) -> Format:
     changes["values"] = {kind: words for kind, words in values.items() if words}
     changes["skip"] = {**(settings.get("skip") or {}), **format.skip}
     stated = {header: meaning for header, meaning in format.columns.items() if meaning != UNDECIDED}
-    return replace(format, columns={**answered, **stated}, **changes)
+    # A known header is no problem of the next run, so a doubt about its values must stay in the format.
+    doubted = (header for sheet in sheets for header in sheet.reasons if sheet.proposals.get(header) == UNDECIDED)
+    asked = dict.fromkeys(doubted, UNDECIDED)
+    return replace(format, columns={**asked, **answered, **stated}, **changes)
 
 
 def _agreed(tables: Iterable[Mapping[str, Any]], undecided: object) -> dict[str, Any]:
@@ -190,7 +193,7 @@ class _Draft:
         self._asked = [
             header
             for header, meaning in _agreed(map(_open_columns, report.sheets), UNDECIDED).items()
-            if meaning == UNDECIDED and header not in format.columns
+            if meaning == UNDECIDED and format.columns.get(header, UNDECIDED) == UNDECIDED
         ]
 
     def render(self) -> str:
@@ -290,7 +293,8 @@ class _Draft:
             yield '# If all rows are purchases, or all are sales, give the side as "buy" or "sell" under [defaults].'
         for header, line in zip(self._asked, _pairs(dict.fromkeys(self._asked, UNDECIDED)), strict=True):
             yield f"{line}  # {self._reasons[header]}" if header in self._reasons else line
-        yield from self._answer(self._format.columns, self._given.columns)
+        answered = {header: each for header, each in self._format.columns.items() if header not in self._asked}
+        yield from self._answer(answered, self._given.columns)
 
     def _draft_values(self, kind: str) -> Iterator[str]:
         known = self._format.values.get(kind, {})

@@ -164,6 +164,7 @@ NO_OWNER: Final = re.compile(
     r"|ref|waluta|moneda|moeda|类[别型]"
 )
 """Matches a header that only says something about the account."""
+VENUE: Final = re.compile(r"^(?:exchange|market|venue|mic|borse|borsenplatz|handelsplatz|beurs|place of trade)$")
 COUNTERPARTY: Final = re.compile(r"counter ?part|contrepartie|controparte|contrapart|motpart|tegenpartij")
 STATE: Final = re.compile(
     r"stat(?:us|e|ut|o)\b|estado|\borig|related|cancel|void|storn|revers|annul|anula|makul|状态|撤|狀態|取消|訂正|상태|취소|정정"
@@ -238,5 +239,7 @@ def guess_side(text: str) -> tuple[str, int]:
     buys, sells = BUY.search(text), SELL.search(text)
     found = buys or sells
     if found is None or (buys and sells) or NO_PLAIN_TRADE.search(text) or len(text[: found.start()].split()) > 2:
+        return "", 0
+    if CHARGE.search(words_of(" ".join(text.split()[:3]))):  # "Buy commission" may repeat its trade's quantity.
         return "", 0
     return "buy" if buys else "sell", found.end()

@@ -115,6 +115,7 @@ class Layout:
         given |= dict.fromkeys(empty, IGNORE)
         self._by_position = {int(key[1:]) - 1: meaning for key, meaning in given.items() if _POSITION.fullmatch(key)}
         self._by_name = {key_of(key): meaning for key, meaning in given.items() if not _POSITION.fullmatch(key)}
+        self._asked = {key_of(header) for header, meaning in format.columns.items() if meaning == UNDECIDED}
         self._currency_word = self._find_currency_word()
         table, self.headings = (table, self._read(table)) if table else self._choose_table()
         self._rival = self._find_rival(table)
@@ -383,6 +384,8 @@ class Layout:
     def _heading(self, table: str, at: int, name: str) -> Heading:
         meaning = self._mapped_meaning(at, name)
         known = _known_heading(table, name, self._currency_word) if name else Heading(IGNORE)
+        if meaning is None and name and key_of(name) in self._asked:
+            return Heading(UNDECIDED)  # An open question stops the import, although the header is known.
         if meaning == IGNORE:
             return known._replace(meaning=IGNORE, is_mapped=True)
         if meaning == LOCAL_CODE and table in ("holdings", "trades"):

@@ -189,7 +189,7 @@ def are_exchange_rates(ratios: dict[int, Decimal], currencies: Sequence[str], *,
     for at, ratio in ratios.items():
         by_currency[currencies[at]].append(ratio)
     for currency, (first, *others) in by_currency.items():
-        is_round = first > 1 and any(_are_close(first, Decimal(10) ** power) for power in range(1, 7))
+        is_round = first > 1 and (first % 1 == 0 or any(_are_close(first, Decimal(10) ** x) for x in range(1, 7)))
         if first <= 0 or is_round or not all(_are_close(first, each) for each in others):
             return False
         if first != 1 and not others and not (shows_several and currency and first < _MAX_UNCONFIRMED_RATE):

@@ -165,13 +165,14 @@ class _Proposal:
     def _list_tickers(self, instrument: int) -> frozenset[str]:
         """Return the rows' tickers, if their prices give the payments at no rate and the table shows no currency.
 
-        A ticker names a listing, and so the currency of its price. An ISIN is traded in many.
+        A ticker names a listing, and so the currency of its price. An ISIN is traded in many, and so may be a ticker
+        that needs its venue.
         """
         layout, sample = self._layout, self._sample
         is_priced = self._roles.is_unconverted or ("price" in layout.places and "amount" not in layout.places)
         has_currency = any(self._whole.has_kind(at, Kind.CURRENCY) for at in range(len(layout.names)))
         has_currency |= any(not CURRENCY_CODES.isdisjoint(re.findall(r"\w+", name)) for name in layout.names)
-        if not is_priced or has_currency or any(map(hints.RATE.search, self._words)):
+        if not is_priced or has_currency or any(hints.RATE.search(x) or hints.VENUE.search(x) for x in self._words):
             return frozenset()
         named = (at for at, words in enumerate(self._words) if hints.SECURITY_CODE.search(words) or at == instrument)
         columns = (at for at in named if sample.kind(at) is not Kind.ISIN and all(sample.texts(at)))
@@ -503,7 +504,10 @@ class _Proposal:
         terms = [whole.texts(places[each]) for each in ("instrument", "quantity") if each in places]
         moves: defaultdict[str, bool] = defaultdict(bool)
         with_terms = set()
+        counts, prices = (whole.numbers(places.get(each)) for each in ("quantity", "price"))
         for row, text in enumerate(whole.texts(places[name])):
+            # Units at a price are a security, even if it has no code. Money is counted as one unit, or at a price of 1.
+            moves[text] |= bool(counts and prices and {counts[row].copy_abs(), prices[row]}.isdisjoint((0, 1)))
             moves[text] |= "quantity" not in places or not any(is_blank(column[row]) for column in terms)
             if "quantity" not in places or not all(is_blank(column[row]) for column in terms):
                 with_terms.add(text)

@@ -26,12 +26,13 @@ from p2pledger.services.importing.mapping import UNDECIDED, Format
 from p2pledger.services.importing.previews import cells_of, choose_shown_cells, preview_cells
 from p2pledger.services.importing.profiles import Sample, find_contradictions, find_witnesses
 from p2pledger.services.importing.proposals import SampleCollector, propose
+from p2pledger.services.importing.qualifiers import has_qualifiers
 from p2pledger.services.importing.report import Problem, Sheet
 from p2pledger.services.importing.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
 from p2pledger.services.importing.staging import PAGE, BadCell, Progress, Staging, State
 from p2pledger.services.importing.table import Rows, TableReader, is_number, is_remark_applied
 from p2pledger.services.importing.text_files import confirm_encoding, guess_encoding, is_unicode, read_lines
-from p2pledger.services.importing.vocabulary import CANCELLATIONS, SCALED, key_of
+from p2pledger.services.importing.vocabulary import CANCELLATIONS, CURRENCY_CODES, SCALED, key_of
 from p2pledger.services.importing.workbook import Worksheet
 
 type Files = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
@@ -222,7 +223,7 @@ class _Reader:
             collector.collect(chain(((line, row, "") for line, row in lines[at + 1 :]), rest))
         sample = Sample.of_body(collector.rows, layout, self._format)
         columns = {name: UNDECIDED for name in layout.names if name and not name[0].isdecimal()}
-        self._staging.sheets.append(self._propose(replace(sheet, columns=columns), layout, sample))
+        self._staging.sheets.append(self._propose(replace(sheet, columns=columns), layout, sample, lines[:at]))
         self._staging.problem(source, 0, "", cause)
 
     def _check_cover(self, source: int, lines: _Lines) -> None:
@@ -284,18 +285,22 @@ class _Reader:
         shown = self._staging.shown_cells[source] = choose_shown_cells(self._staging, source, layout.table, format)
         preview = preview_cells(layout.table, shown)
         is_in_doubt = len(preview) < min(table.count, 3) or source in self._staging.order_numbers
-        if self._staging.problem_count > problem_count or is_in_doubt:
-            summary = self._propose(summary, layout, Sample.of_body(collector.rows, layout, format))
+        sample = Sample.of_body(collector.rows, layout, format)
+        if self._staging.problem_count > problem_count or is_in_doubt or has_qualifiers(layout, sample, format):
+            summary = self._propose(summary, layout, sample, titles)
         if "register" in layout.places and layout.table != "instruments":
             self._staging.registers[len(self._staging.sheets)] = profile.values(layout.places["register"])
         accounts = profile.values(layout.places["party"]) if "party" in layout.places else set()
         account = accounts.pop() if len(accounts) == 1 else ""
         self._staging.sheets.append(replace(summary, preview=preview, account=account))
 
-    def _propose(self, sheet: Sheet, layout: Layout, sample: Sample) -> Sheet:
+    def _propose(self, sheet: Sheet, layout: Layout, sample: Sample, titles: _Lines) -> Sheet:
         """Return the next sheet with its proposals, and keep its questions for the ledger."""
         sheet, clues = propose(sheet, layout, sample, self._format)
         if clues:
+            words = re.findall(r"\w+", " ".join(text_in(cell) for _, row in titles for cell in row))
+            if not CURRENCY_CODES.isdisjoint(words):  # The account's currency may differ from that of the tickers.
+                clues = clues._replace(tickers=frozenset())
             self._staging.clues[len(self._staging.sheets)] = clues
         return sheet
 

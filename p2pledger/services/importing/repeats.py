@@ -9,7 +9,7 @@ from itertools import pairwise, permutations
 from typing import Final
 
 from p2pledger.primitives.decimals import exactly
-from p2pledger.services.importing.profiles import Sample
+from p2pledger.services.importing.profiles import Kind, Sample
 
 _MAX_PAIRS: Final = 50
 _MIN_MATCHING_SHARE: Final = 0.8
@@ -55,6 +55,8 @@ def has_summaries(sample: Sample, column: int, quantity: int, within: Sequence[i
     """
     sample = sample.select(sample.numbers(quantity) or [0] * len(sample.rows))  # Totals and cash have no units.
     words, counts = sample.texts(column), sample.numbers(quantity)
+    if sample.kind(column) is Kind.DATE:  # A lot has a date, and its position has none.
+        words = ["dated" if any(map(str.isdecimal, text)) else "" for text in words]
     if not counts or len(set(words)) > _MAX_LEVELS or any(map(str.isdecimal, "".join(set(words)))):
         return False
     groups = _group_rows(sample, within)

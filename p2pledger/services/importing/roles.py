@@ -24,6 +24,7 @@ from p2pledger.services.importing.number_roles import (
     replace_running_totals,
 )
 from p2pledger.services.importing.profiles import Kind, Sample, find_contradictions, is_blank, read_side
+from p2pledger.services.importing.qualifiers import ask_about_qualifiers
 from p2pledger.services.importing.repeats import has_summaries
 from p2pledger.services.importing.valuation_roles import find_value, propose_market_value
 from p2pledger.services.importing.vocabulary import (
@@ -74,12 +75,21 @@ class Roles:
         else:
             self._propose_for_holdings()
         self._ask_about_summaries()
+        ask_about_qualifiers(columns, self._read_directions())
+
+    def _read_directions(self) -> list[str]:
+        """Return each row's side, or else the sign of its quantity."""
+        sample = self.columns.sample
+        if self.side is not None:
+            return [read_entry(text, self._format) for text in sample.texts(self.side)]
+        counts = sample.numbers(next(iter(self.columns.having("quantity")), None))
+        return ["sell" if count < 0 else "buy" for count in counts] if counts else [""] * len(sample.rows)
 
     def _ask_about_summaries(self) -> None:
         """Ask about a column that tells a position from its lots, or an order from its fills. Both would be booked."""
         columns = self.columns
         within = columns.having("party", "instrument", "side", "trade_date")
-        unknown = [at for at in columns.free(Kind.TEXT) if columns.meanings[at] == UNDECIDED]
+        unknown = [at for at in columns.free(Kind.TEXT, Kind.DATE) if columns.meanings[at] == UNDECIDED]
         for at, quantity in product(unknown, columns.having("quantity")) if columns.having("instrument") else ():
             if has_summaries(columns.sample, at, quantity, within, are_positions=self.table == "holdings"):
                 columns.proposed[at] = UNDECIDED
@@ -191,6 +201,7 @@ class Roles:
         self._propose_currencies(columns.single(columns.find_payments()) if amount is None else amount, price)
         if quantity is not None and price is not None and amount is not None:
             self._leave_out_foreign_price(quantity, price, amount)
+            self._ask_about_unpaid_trades(price, amount)
         if not columns.having("status"):
             states = columns.hinted(hints.STATE, columns.free(Kind.TEXT))
             columns.assign("status", columns.single([at for at in states if columns.has_words(at, "status")]))
@@ -214,6 +225,15 @@ class Roles:
             if any(worth < 0 < count for worth, count in rows):
                 columns.proposed[value] = UNDECIDED
                 columns.reasons[value] = "it is negative where the quantity is not, so that position may be short"
+
+    def _ask_about_unpaid_trades(self, price: int, amount: int) -> None:
+        """Ask about an amount that is 0 beside a price. It would be a free delivery, but may be an order's rest."""
+        columns = self.columns
+        sample = columns.sample.select(columns.sample.texts(amount))
+        rows = zip(sample.numbers(price) or (), sample.numbers(amount) or (), strict=False)
+        if not columns.layout.headings[amount].is_mapped and any(each and not paid for each, paid in rows):
+            columns.proposed[amount] = UNDECIDED
+            columns.reasons[amount] = "it is 0 in a trade that has a price, which would be delivered free of payment"
 
     def _leave_out_foreign_price(self, quantity: int, price: int, amount: int) -> None:
         """Leave out a price whose currency no column states, if the rates confirm it and the amount has its own."""

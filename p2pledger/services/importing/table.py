@@ -137,6 +137,7 @@ class TableReader:
         self._is_net = self._headings.get("amount", Heading("")).notation == NET
         self._is_whole = True
         self._statuses: set[str] = set()
+        self._has_settlement_dates = False
         self.count = 0
 
     @property
@@ -242,6 +243,7 @@ class TableReader:
         required = [at for at, column in of_kind if column.is_required]
         numbers, dates = ([at for at, column in of_kind if column.kind == kind] for kind in ("number", "date"))
         status_at = list(layout.places).index("status") if "status" in layout.places else None
+        settled_at = list(layout.places).index("settlement_date") if "settlement_date" in layout.places else None
         actions = [layout.places[name] for name in ("action", "status", "cancelled") if name in layout.places]
         remarks = [
             at
@@ -309,6 +311,8 @@ class TableReader:
             else:
                 if status_at is not None and len(self._statuses) < _MAX_STATUSES:
                     self._statuses.add(text_in(cells[status_at]))
+                if settled_at is not None and cells[settled_at]:
+                    self._has_settlement_dates = True
                 for at in numbers:
                     spelling.observe_number(cells[at])
                 for at in dates:
@@ -448,7 +452,7 @@ class TableReader:
         kinds = {EXECUTED.get(key_of(text)) for text in self._statuses}
         if "order" in kinds or ORDER.search(names[places["status"]]):
             return True
-        return any(map(ORDER.search, names)) and (any(kinds) or "settlement_date" not in places)
+        return any(map(ORDER.search, names)) and (any(kinds) or not self._has_settlement_dates)
 
     def _number_or_none(self, cell: Cell) -> tuple[str, Unit]:
         try:

@@ -219,3 +219,12 @@ def test_an_instrument_is_suggested_only_for_a_typing_error(tmp_path, directory,
     [problem] = import_market_sync(path, directory, dry_run=True).problems
     assert advice in problem.cause
     assert ("Did you mean" in problem.cause) == ("Did you mean" in advice)
+
+
+@pytest.mark.parametrize(("title", "header"), [("Account in EUR\n", "Desk"), ("", "Exchange")])
+def test_a_ticker_gives_no_currency_beside_another_or_beside_a_venue(tmp_path, directory, title, header):
+    (path := tmp_path / "t.csv").write_text(
+        f"{title}Date,B/S,Symbol,Qty,Price,Amount,{header}\n{TODAY},Buy,SLW,10,5,50,X"
+    )
+    text, _ = try_draft(lambda x: import_market_sync(path, directory, dry_run=True, format=x), Format(defaults=FIRMS))
+    assert questions(text) == ['# "currency" = "?"']
