@@ -3,22 +3,30 @@
 import pytest
 
 from p2pledger.primitives.chain.transactions import Define, Issue
+from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.names import AssetKind, asset_id
 from tests.market.features.settlement.written_trades import (
     ACCOUNTS,
     ASSETS,
+    SALE,
     SSE,
+    allocation,
     cancellations,
     consents,
+    listed,
     market,
     pair,
+    priced,
+    purchase,
     report,
     send,
+    split_shares,
     status,
     upgrade,
+    verdict,
 )
-from tests.market.market_world import account
+from tests.market.market_world import SHARE, account
 from tests.market.trading import TODAY, at
 
 UNLISTED = asset_id("US88160R1014@CSDC")
@@ -71,3 +79,30 @@ def test_otherwise_the_report_is_a_further_trade(rules_version, terms):
     enable_venue(world)
     send(world, report())
     assert bought(world) == 12
+
+
+@pytest.mark.parametrize("matched_under", [9, 10])
+@pytest.mark.parametrize("is_replaced", [False, True], ids=["linked side", "replaced by a pair"])
+def test_an_allocation_holds_back_no_equal_fill(monkeypatch, matched_under, is_replaced):
+    monkeypatch.setitem(ASSETS, "shares", SHARE)
+    world, block, text = market(matched_under), pair(SALE, "T"), priced(400, 4).replace("b", "b/1")
+    sides = pair(text, "T/1", own="X") if is_replaced else [purchase(text, "T/1", own="X")]
+    send(world, *block, *sides, allocation(block[0].id, b1=4, b2=2))
+    expected = ("cancelled", "matched") if is_replaced else ("matched", "linked")
+    assert (status(world, part_id(block[0].id, 1)), status(world, sides[0])) == expected
+    upgrade(world)
+    send(world, fill := report(text, "U"))
+    assert status(world, fill) == "matched"
+
+
+@pytest.mark.slow
+def test_the_upgrade_lists_no_trade_that_a_split_has_transformed(monkeypatch):
+    monkeypatch.setitem(ASSETS, "shares", SHARE)
+    world, text = market(9), priced(8_000, 4_000)
+    send(world, *consents("a", "b"), *pair(text, settle_day=TODAY + 1))
+    split_shares(world)
+    world.pass_days((at(TODAY + 1, 15) - world.now_ms) / at(1))
+    before = listed(world)
+    upgrade(world)
+    assert listed(world) == before
+    assert verdict(world, report(text, settle_day=TODAY + 1)) == "bad_value_date"

@@ -15,6 +15,7 @@ from tests.market.features.settlement.written_trades import (
     report,
     send,
     statuses,
+    taxes,
     upgrade,
     wait,
 )
@@ -51,6 +52,27 @@ def test_a_trade_holds_back_one_report_in_its_own_accounts_and_one_before_it():
     fills = [report(sold_to(name), f"U{number}") for number, name in enumerate(("b/1", "b/3", "b/2", "b/2", "b/1"))]
     send(world, *pair(sold_to("b/2")), *fills)
     assert statuses(world, *fills) == ["in doubt", "matched", "in doubt", "matched", "matched"]
+
+
+@pytest.mark.parametrize("customers", [("b/1", "b/2"), ("b/2", "b/1")])
+def test_a_report_waits_for_the_equal_trade_in_its_own_accounts(customers):
+    world, (first, second) = market(), customers
+    send(world, *pair(sold_to("b/1")), *pair(sold_to("b/2"), own="2"), repeat := report(sold_to(first)))
+    send(world, cancellations(repeat.id, "a", first))
+    send(world, other := report(SALE, "U"), repeat := report(sold_to(second), "V"))
+    send(world, affirmation(other, "b", separate=True), cancellations(repeat.id, "a", second))
+    assert bought(world, "b/1", "b/2", "b") == [6, 6, 6]
+
+
+@pytest.mark.parametrize("first", ["b/1", "b"], ids=["own accounts", "other accounts"])
+@pytest.mark.parametrize("second", ["b/1", "b/2"])
+def test_two_reports_of_two_equal_trades_pay_both_their_charges(first, second):
+    world, buyers = market(), (first, second)
+    fills = [report(f"{sold_to(name)}, a>tax 5", f"T{number}") for number, name in enumerate(buyers)]
+    send(world, *pair(sold_to("b/1")), *pair(sold_to("b/2"), own="2"), *fills)
+    send(world, *(cancellations(fill.id, "a", name) for fill, name in zip(fills, buyers, strict=True)))
+    assert (statuses(world, *fills), taxes(world)) == (["linked"] * 2, 10)
+    assert bought(world, "b/1", "b/2", "b") == [6, 6, 0]
 
 
 @pytest.mark.parametrize("buyer", ["b", "b/1"])

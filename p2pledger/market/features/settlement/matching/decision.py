@@ -387,15 +387,45 @@ def _first_to_hold_back(
     """Return the first of these listed trades that keeps no equal report in doubt yet. Only one report can repeat it.
 
     The trade beyond ``MAX_CANDIDATES`` is returned in any case, since the search ends there. So is a trade whose
-    reports in doubt may well be other trades.
+    reports in doubt may well be other trades. From rules version 10 on, a trade in the report's own accounts comes
+    first, so that the others stay free for their own reports.
     """
+    has_choice = block.has(Gate.EXACT_LINKS) and len(trades) > 1
+    in_other_accounts = _NO_TRADE
     for count, (trade, listing) in enumerate(trades.items()):
         held = [other for other, row in held_reports(books, trade).items() if row.has_same_figures]
-        if count == MAX_CANDIDATES or not held:
+        if count == MAX_CANDIDATES or (in_other_accounts and not has_room_to_search(block)):
+            return in_other_accounts or TradeId(trade)
+        if held:
+            if block.has(Gate.EXACT_LINKS) and _may_be_other_trades(books, block, report, key, trade, listing, held):
+                return TradeId(trade)
+        elif has_choice and has_room_to_search(block) and _has_other_legs(books, block, report, key, trade, listing):
+            in_other_accounts = in_other_accounts or TradeId(trade)
+        else:
             return TradeId(trade)
-        if block.has(Gate.EXACT_LINKS) and _may_be_other_trades(books, block, report, key, trade, listing, held):
-            return TradeId(trade)
-    return _NO_TRADE
+    return in_other_accounts
+
+
+def _has_other_legs(
+    books: Books,
+    block: BlockContext,
+    report: TradeRecord,
+    key: TradeKey,
+    trade: bytes,
+    listing: KeyedInstruction | None,
+) -> bool:
+    """Return whether a trade's principal legs differ from a report's. Those of a retired trade are unknown."""
+    add_search_work(block, SEARCH_STEP_WORK)
+    record = load_trade(books, trade)
+    return record is not None and not has_same_principal(books, key, report, record, first_legs(books, record, listing))
+
+
+def equal_unreported_trade(books: Books, block: BlockContext, report: TradeRecord, key: TradeKey) -> TradeRecord | None:
+    """Return a firms' trade with a report's figures that could hold it back; None if there is none."""
+    equal, _ = within_reach(books, block, terms_key(books, key, report.row, report.legs), UNREPORTED)
+    identifier = _first_to_hold_back(books, block, report, key, dict(equal))
+    trade = load_trade(books, identifier) if identifier else None
+    return trade if trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade else None
 
 
 def _may_be_other_trades(

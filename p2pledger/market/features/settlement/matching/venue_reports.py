@@ -34,6 +34,7 @@ from p2pledger.market.features.settlement.matching.decision import (
     Decision,
     decide_report,
     decide_side,
+    equal_unreported_trade,
     first_legs,
     sides_awaiting,
 )
@@ -97,6 +98,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     list_linked_report,
     list_report,
     list_trade,
+    replaces_allocation,
     subject_of,
     terms_key,
     unbooked_by_terms,
@@ -209,7 +211,7 @@ def _has_history(books: Books, key: TradeKey, trade: TradeRecord) -> bool:
         books.row(Pieces, Pieces.key(trade.id)) is not None
         or any(books.rows(Penalty, Penalty.prefix(trade.id)))
         or queued_trade(books, trade.id) is not None
-        or _replaces_allocation(books, key, trade.id)
+        or replaces_allocation(books, key, trade.id)
     )
 
 
@@ -474,6 +476,8 @@ def cancel_in_doubt(
         put_instruction(books, identifier, row)
     elif trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade:
         _link_report(books, block, key, report, trade)
+    elif trade and block.has(Gate.EXACT_LINKS) and (other := equal_unreported_trade(books, block, report, key)):
+        _link_report(books, block, key, report, other)  # Its task has yet to see that the first is taken.
     elif trade is None and report.charges:  # The report came after the trade had retired.
         _reject(books, block, report, "its trade has retired, and may have paid its charges")
     else:
@@ -494,7 +498,7 @@ def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, a
         named = sides_with(books, block, key, SIDE)
         if unread_side(named):
             raise Refused(Reason.BAD_PART, TOO_MANY_SIDES)
-        named = [each for each in named if not _replaces_allocation(books, key, each)]
+        named = [each for each in named if not replaces_allocation(books, key, each)]
         decision = decide_report(books, block, piece, key, named)
         trade = load_trade(books, decision.trade) if decision.answer is Answer.COUNTERPART else None
         if trade:
@@ -519,8 +523,3 @@ def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, a
 def _has_matched(books: Books, side: bytes) -> bool:
     row = books.row(InstructionRow, side)
     return row is None or row.matched is Matched.MATCHED
-
-
-def _replaces_allocation(books: Books, key: TradeKey, side: bytes) -> bool:
-    listing = books.row(KeyedInstruction, key.row_key(SIDE, side))
-    return listing is not None and listing.replaces_allocation

@@ -394,6 +394,12 @@ def find_listing(books: Books, key: TradeKey, identifier: bytes) -> tuple[bytes,
     return None
 
 
+def replaces_allocation(books: Books, key: TradeKey, side: bytes) -> bool:
+    """Return whether a side's trade has taken an allocation's place."""
+    listing = books.row(KeyedInstruction, key.row_key(SIDE, side))
+    return listing is not None and listing.replaces_allocation
+
+
 def list_trade(
     books: Books,
     key: TradeKey,

@@ -24,6 +24,7 @@ from p2pledger.market.features.settlement.rows import (
     earlier_date_key,
     has_defined_price,
     legs_of,
+    require_instruction,
 )
 from p2pledger.market.features.settlement.trade.parts import is_live, legs_of_parts
 from p2pledger.market.features.settlement.trade.record import TradeRecord
@@ -38,6 +39,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     former_terms_key,
     list_by_terms,
     may_have_earlier_trades,
+    replaces_allocation,
     scan_any_cash,
     subject_of,
     terms_key,
@@ -126,12 +128,17 @@ def move_to_present_terms(books: Books, block: BlockContext, identifier: TradeId
 def list_for_first_venue(books: Books, block: BlockContext, identifier: TradeId, trade: InstructionRow) -> None:
     """List a live trade of the firms that version 9 has omitted, because its security had no venue then.
 
-    A report's settlement date cannot lie in the past, so older trades need no listing.
+    A report's settlement date cannot lie in the past, nor its trade date before a reorganisation, so such trades need
+    no listing. An allocation has none, and neither has a pair that has taken its place: their block stands for them.
     """
     is_past = trade.settle_day + 1 < block.time_ms // DAY_MS  # A market's date can be behind UTC.
-    if is_past or trade.place_of_trade or (key := subject_of(books, identifier, trade)) is None:
+    if is_past or trade.transformed_ms or trade.place_of_trade:
         return
-    present = agreed_legs(books, identifier, trade) or legs_of(books, identifier)
+    has_side = trade.is_side or (trade.pair and require_instruction(books, trade.pair).is_side)
+    key = subject_of(books, identifier, trade) if has_side else None
+    if key is None or replaces_allocation(books, key, identifier):
+        return
+    present = legs_of(books, identifier)
     legs = _listed_legs(books, block, key, identifier, present)
     if not find_by_terms(books, terms_key(books, key, trade, legs), identifier, (UNREPORTED,)):
         list_by_terms(books, key, identifier, trade, () if legs == present else legs)
