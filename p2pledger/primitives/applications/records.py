@@ -67,13 +67,16 @@ def read_record_class(kind: Any) -> RecordClass:
         annotations = {name: hints.get(name, Any) for name in kind._fields}
         return RecordClass(annotations, frozenset(kind._field_defaults), kind, kind, is_frozen=True)
     fields = dataclasses.fields(kind)
+    decorated = next(each for each in kind.__mro__ if "__dataclass_fields__" in vars(each))
+    # pydantic lists an init variable whose Field is in the annotation, but not one whose Field is the default.
+    declared = (*vars(decorated).get("__pydantic_fields__", {}).values(), *(each.default for each in fields))
     has_init_var = any(isinstance(each, dataclasses.InitVar) for each in hints.values())
-    if has_init_var or any(not each.init or getattr(each.default, "init_var", False) for each in fields):
+    has_init_var |= any(getattr(each, "init_var", False) for each in declared)
+    if has_init_var or not all(each.init for each in fields):
         raise TypeError(f"the constructor of {kind.__name__} must take exactly its fields")
     missing = dataclasses.MISSING
     optional = frozenset(each.name for each in fields if not (each.default is missing is each.default_factory))
     annotations, is_frozen = {each.name: hints[each.name] for each in fields}, kind.__dataclass_params__.frozen
-    decorated = next(each for each in kind.__mro__ if "__dataclass_fields__" in vars(each))
     if "__pydantic_fields__" in vars(decorated):
         return _read_pydantic(kind, annotations, kind.__pydantic_config__, partial(_restore_dataclass, kind), is_frozen)
     if any(type(each.default).__module__ == "pydantic.fields" for each in fields):

@@ -38,6 +38,7 @@ PYDANTIC = f"""
 from pydantic import BaseModel, Field, field_validator
 __requires__ = ["pydantic=={version("pydantic")}"]
 """
+PYDANTIC_BID = PYDANTIC + "import pydantic\n@pydantic.dataclasses.dataclass\nclass Bid:\n    "
 
 
 @pytest.fixture
@@ -264,12 +265,9 @@ def test_aliases_and_later_classes_are_annotations(start):
         ("ROWS = Table('row')", "int", "needs the types"),
         (PYDANTIC, "Annotated[int, Field(gt=0)]", "only inside a pydantic model"),
         (PYDANTIC + "@dataclass\nclass Bid:\n    price: int = Field(gt=0)", "Bid", "only inside a pydantic model"),
-        (
-            PYDANTIC
-            + "import pydantic\n@pydantic.dataclasses.dataclass\nclass Bid:\n    a: int = Field(init_var=True)",
-            "Bid",
-            "exactly its fields",
-        ),
+        (PYDANTIC_BID + "a: int = Field(init_var=True)", "Bid", "exactly its fields"),
+        (PYDANTIC_BID + "a: Annotated[int, Field(init_var=True)] = 3", "Bid", "exactly its fields"),
+        (PYDANTIC_BID + "a: int = Field(3, init=False)", "Bid", "exactly its fields"),
         (PYDANTIC + "class Open(BaseModel, extra='allow'):\n    a: int", "Open", "no extra ones"),
     ],
 )
