@@ -36,6 +36,8 @@ def _is_built_in_power(base: Any, exp: Any) -> bool:
     """Return whether Python computes ``base ** exp`` without an operator that another class defines."""
     if getattr(type(base), "__pow__", None) not in _BUILT_IN_POWERS:
         return False
+    if type(exp) is type(base):
+        return True  # Python does not try ``__rpow__``.
     if isinstance(base, float) and isinstance(exp, int | float) and not isinstance(exp, type(base)):
         return True  # Only a subclass of the base's type would go first.
     return getattr(type(exp), "__rpow__", None) in _BUILT_IN_POWERS

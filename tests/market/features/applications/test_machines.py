@@ -65,6 +65,12 @@ def test_a_class_keeps_its_own_power_and_inherits_the_portable_one(tmp_path):
     assert sandbox.call("run", by="alice").value == repr([7.0] * 5 + [POWER] * 3)
 
 
+def test_a_power_of_two_numbers_of_one_class_is_portable(tmp_path):
+    """Python never tries their ``__rpow__``."""
+    sandbox = start(tmp_path, HEAD + OWN_OPERATORS, f"repr(Right({BASE}) ** Right({EXPONENT}))")
+    assert sandbox.call("run", by="alice").value == repr(POWER)
+
+
 def test_an_assignment_to_an_item_is_guarded_while_loading(tmp_path):
     lines = f"rows = [{BASE}, []]", f"rows[0] **= {EXPONENT}", "rows[1] += {8, 1}"
     head = f"{'; '.join(lines)}\nclass Table:\n    {'; '.join(lines)}"
