@@ -57,8 +57,12 @@ def _method_power(result: Any, base: Any, exp: Any, mod: object = None) -> Any:
 
 
 def _abs(result: Any, number: Any) -> Any:
-    """``abs`` of a complex number uses the C library, but ``math.hypot`` is Python's own."""
-    return math.hypot(number.real, number.imag) if type(number) is complex else result
+    return _method_abs(result, number) if type(number).__abs__ is complex.__abs__ else result
+
+
+def _method_abs(result: Any, number: Any) -> Any:
+    """``complex.__abs__`` uses the C library, but ``math.hypot`` is Python's own."""
+    return math.hypot(number.real, number.imag) if isinstance(number, complex) else result
 
 
 def _power(result: float, base: Any, exp: Any) -> float:
@@ -82,6 +86,7 @@ def _recompute(result: float, function: Callable[..., Decimal], *operands: Any) 
 PORTABLE_RESULTS: Final[Mapping[str, Callable[..., Any]]] = {
     **dict.fromkeys(("builtins.abs", "operator.abs"), _abs),
     **dict.fromkeys(("builtins.pow", "operator.pow"), portable_power),
+    "__abs__": _method_abs,
     "__pow__": _method_power,
     "__rpow__": lambda result, exp, base, *_: _method_power(result, base, exp),
     "math.exp": lambda result, x: _recompute(result, _CONTEXT.exp, x),

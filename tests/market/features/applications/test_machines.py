@@ -71,6 +71,21 @@ def test_a_power_of_two_numbers_of_one_class_is_portable(tmp_path):
     assert sandbox.call("run", by="alice").value == repr(POWER)
 
 
+OWN_ABS = """
+class Point(complex): pass
+class Passing(complex):
+    def __abs__(self): return super().__abs__()
+class Own(complex):
+    def __abs__(self): return 7.0
+"""
+
+
+def test_a_class_keeps_its_own_abs_and_inherits_the_portable_one(tmp_path):
+    number = "0.1151024984279273 + 0.8850600703796611j"
+    sandbox = start(tmp_path, OWN_ABS, f"repr([abs(kind({number})) for kind in (Point, Passing, Own)])")
+    assert sandbox.call("run", by="alice").value == repr([NEAREST[f"abs({number})"]] * 2 + [7.0])
+
+
 def test_an_assignment_to_an_item_is_guarded_while_loading(tmp_path):
     lines = f"rows = [{BASE}, []]", f"rows[0] **= {EXPONENT}", "rows[1] += {8, 1}"
     head = f"{'; '.join(lines)}\nclass Table:\n    {'; '.join(lines)}"
