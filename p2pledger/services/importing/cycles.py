@@ -103,13 +103,14 @@ def find_standard_cycle(
 
 def _locate(security: Security, stated: Sequence[str]) -> dict[str, _Market | None]:
     """Return the texts that show a trade's market, each with that market. Raises ``BadCell``."""
-    if known := [each for each in stated if each in _BY_PLACE]:
-        return {each: _BY_PLACE[each] for each in known}
-    if stated:
-        raise _refuse(f"none is known for the exchange {stated[0][:35]!r}")
-    if security.mic in _BY_PLACE:
-        return {security.mic: _BY_PLACE[security.mic]}
-    return {security.isin: _BY_COUNTRY.get(security.isin[:2])}
+    names_exchange = any(each not in _BY_COUNTRY for each in stated)  # A country may be the one that a fund invests in.
+    places = [*stated, security.mic] if security.mic and not names_exchange else stated
+    if unknown := [each for each in places if each not in _BY_PLACE]:
+        raise _refuse(f"none is known for the exchange {unknown[0][:35]!r}")
+    located: dict[str, _Market | None] = {each: _BY_PLACE[each] for each in places}
+    if not (names_exchange or security.mic):
+        located[security.isin] = _BY_COUNTRY.get(security.isin[:2])
+    return located
 
 
 def _refuse(why: str) -> BadCell:

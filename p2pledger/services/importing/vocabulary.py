@@ -213,7 +213,7 @@ VENUE_HEADERS: Final = frozenset(map(key_of, ("venue", "MIC", "Handelsplatz", "B
 VENUE_CURRENCIES: Final = {
     venue: currency
     for currency, venues in {
-        "USD": "XNYS XNAS XASE ARCX BATS NYSE NASDAQ AMEX ARCA",
+        "USD": "XNYS XNAS XNGS XNMS XNCM XASE ARCX BATS NYSE NASDAQ AMEX ARCA",
         "CAD": "XTSE XTSX TSX",
         "EUR": "XETR XFRA XGAT XPAR XAMS XBRU XLIS XMIL MTAA XMAD XHEL XWBO XDUB XETRA TRADEGATE",
         "GBP": "XLON LSE",
