@@ -111,7 +111,7 @@ def _judge_repeats(columns: Assignment, at: int) -> str:
     if quantity is None or sample.kind(at) is not Kind.TEXT or not columns.having("instrument"):
         return ""
     within, words = columns.having("party", "instrument", "side"), columns.words[at]
-    if hints.VENUE.search(words) or hints.IDENTIFIER.search(words):
+    if _is_venue(words) or hints.IDENTIFIER.search(words):
         return ""
     if columns.table == "trades":
         if _has_trade_references(columns):
@@ -128,6 +128,11 @@ def _judge_repeats(columns: Assignment, at: int) -> str:
         if count == shapes.count(shape):  # Equal fills may differ in a word by chance, but not wherever it occurs.
             return f"rows with '{sample.texts(at)[shapes.index(shape)][:40]}' may repeat others. If so, skip them"
     return ""
+
+
+def _is_venue(words: str) -> bool:
+    """Return whether a header only names exchanges. In Brazil, ``Mercado`` tells spot trades from forwards."""
+    return words != "mercado" and bool(hints.VENUE.search(words))
 
 
 def _has_trade_references(columns: Assignment) -> bool:
@@ -152,7 +157,7 @@ def _judge_classes(columns: Assignment, at: int) -> str:
         return "only an order has a validity, and nothing shows that these were executed. If all were, ignore it"
     shapes, securities = read_shapes(sample, at), columns.having("instrument")
     classes = list(dict.fromkeys(shapes))
-    if sample.kind(at) is not Kind.TEXT or hints.VENUE.search(words) or not securities:
+    if sample.kind(at) is not Kind.TEXT or _is_venue(words) or not securities:
         return ""
     if not 1 < len(classes) <= _MAX_CLASSES or len(classes) == len(shapes) > 2:
         return ""

@@ -139,6 +139,11 @@ def test_a_priced_trade_for_nothing_is_a_question(tmp_path):
     assert asked(text) == ["Value"]
 
 
+def test_a_market_segment_is_a_question(tmp_path):
+    text, _ = draft_trades(tmp_path, "Mercado", "Mercado à Vista|Mercado a Termo|Mercado à Vista")
+    assert asked(text) == ["Mercado"]
+
+
 def test_an_empty_column_of_settlement_dates_does_not_make_orders_trades(tmp_path):
     (path := tmp_path / "t.csv").write_text(
         "Order ID,Trade Date,Settlement Date,Side,Symbol,Qty,Amount,Ccy,Status\n1,2026-03-16,,Buy,SLW,10,500,USD,Active"
