@@ -14,18 +14,28 @@ from typing import Final
 from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import Cell, text_in
 from p2pledger.services.importing.layout import Layout
-from p2pledger.services.importing.mapping import Format
+from p2pledger.services.importing.mapping import SKIP, Format
 from p2pledger.services.importing.skips import SkipRules
 
 _MAX_REVERSALS: Final = 10_000
-_CORPORATE_ACTION: Final = re.compile(r"reverse (?:stock )?split|^(?:dividende? \w+|\w+ dividende?)$", re.IGNORECASE)
+_REVERSE_SPLIT: Final = re.compile(r"reverse (?:stock )?split", re.IGNORECASE)
+_DIVIDEND: Final = re.compile(r"^(?:dividende? \w+|\w+ dividende?)$", re.IGNORECASE)
 """Matches a dividend only in a short entry. A longer one may be a reinvestment, or name a fund."""
+_REINVESTED: Final = re.compile(r"dividend|reinvest|wiederanlage|herbeleg", re.IGNORECASE)
 _SIGN: Final = re.compile(r"[-+()\u2212\s]")
 
 
-def may_cancel_trade(entry: str) -> bool:
+def may_cancel_trade(entry: str, format: Format) -> bool:
     """Return whether an entry may undo a trade. A reverse split or a reversed dividend only has a trade's units."""
-    return bool(hints.NO_LIVE_TRADE.search(entry)) and not _CORPORATE_ACTION.search(entry)
+    if _DIVIDEND.search(entry) and not _books_dividends(format):
+        return False
+    return bool(hints.NO_LIVE_TRADE.search(_REVERSE_SPLIT.sub("", entry)))
+
+
+def _books_dividends(format: Format) -> bool:
+    """Return whether a mapping makes a trade of an entry such as ``Reinvest Dividend``."""
+    entries = (each for name in ("side", "kind") for each in format.values.get(name, {}).items())
+    return any(meaning != SKIP and _REINVESTED.search(text) for text, meaning in entries)
 
 
 class SkippedReversals:
@@ -35,6 +45,7 @@ class SkippedReversals:
     """
 
     def __init__(self, layout: Layout, format: Format) -> None:
+        self._format = format
         self._places = places = layout.places
         self._terms = [name for name in ("instrument", "quantity") if name in places]
         entries = [places[name] for name in ("side", "kind") if name in places and "quantity" in places]
@@ -49,7 +60,7 @@ class SkippedReversals:
     def note(self, line: int, row: Sequence[Cell]) -> bool:
         """Remember a skipped row if its entry speaks of a cancellation. Return False if there is no room for it."""
         entries = (text_in(row[at]) for at in self._entries if at < len(row))
-        entry = next(filter(may_cancel_trade, entries), "")
+        entry = next((each for each in entries if may_cancel_trade(each, self._format)), "")
         if not entry or self._listed.match(row):
             return True
         if len(self._open) == _MAX_REVERSALS:

@@ -19,7 +19,9 @@ def read_skipping(folder, entry, *rows, **format):
     return read(folder, statement(*rows), references="content", defaults=GIVEN, values=values, **format)
 
 
-@pytest.mark.parametrize("entry", ["Storno", "Cancel Buy", "Reversal", "Cancel Dividend Reinvestment"])
+@pytest.mark.parametrize(
+    "entry", ["Storno", "Cancel Buy", "Reversal", "Cancel Dividend Reinvestment", "Cancel Buy after Reverse Split"]
+)
 @pytest.mark.parametrize("is_first", [False, True])
 def test_a_skipped_reversal_is_refused_beside_its_trade(tmp_path, entry, is_first):
     rows = [ORIGINAL, f"{entry},SLW,-2.5,-500.25"][:: -1 if is_first else 1]
@@ -42,6 +44,13 @@ def test_a_skipped_reversal_is_refused_beside_its_trade(tmp_path, entry, is_firs
 def test_other_skipped_entries_leave_the_trades_alone(tmp_path, entry, cells, skip):
     rows = read_skipping(tmp_path, entry, ORIGINAL, f"{entry},{cells}", skip=skip)
     assert terms(rows) == ["2026-03-16 Ann SLW 2.5 500.25 USD"]
+
+
+def test_a_reversed_dividend_is_refused_beside_a_reinvested_one(tmp_path):
+    file = statement("Reinvest Dividend,SLW,2.5,500.25", "Dividend Reversal,SLW,-2.5,-500.25")
+    values = {"side": {"Reinvest Dividend": "buy", "Dividend Reversal": "skip"}}
+    [(row, _, cause)] = problems(read(tmp_path, file, references="content", defaults=GIVEN, values=values))
+    assert (row, "may cancel row 2" in cause) == (3, True)
 
 
 def test_a_draft_says_that_skipping_undoes_nothing(tmp_path):
