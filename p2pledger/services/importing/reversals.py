@@ -63,11 +63,10 @@ class SkippedReversals:
         entry = next((each for each in entries if may_cancel_trade(each, self._format)), "")
         if not entry or self._listed.match(row):
             return True
-        if len(self._open) == _MAX_REVERSALS:
-            return False
-        cells = [row[at] if at < len(row) else "" for at in self._places.values()]
-        self._open.setdefault(self._read_terms(cells), (line, entry))
-        return True
+        terms = self._read_terms([row[at] if at < len(row) else "" for at in self._places.values()])
+        if len(self._open) < _MAX_REVERSALS:
+            self._open.setdefault(terms, (line, entry))
+        return terms in self._open
 
     def take(self, cells: Sequence[Cell]) -> tuple[int, str] | None:
         """Return the line and the entry of a trade's reversal, once. ``cells`` are in the order of the places."""

@@ -64,3 +64,9 @@ def test_a_reversal_beyond_the_limit_is_refused(tmp_path, monkeypatch):
     rows = "Storno,QNC,-1,-5", "Storno,SLW,-2.5,-500.25", ORIGINAL
     [(row, _, cause)] = problems(read_skipping(tmp_path, "Storno", *rows))
     assert (row, cause.startswith("too many cancellations")) == (3, True)
+
+
+def test_repeated_terms_need_no_room(tmp_path, monkeypatch):
+    monkeypatch.setattr(reversals, "_MAX_REVERSALS", 1)
+    rows = read_skipping(tmp_path, "Storno", "Storno,QNC,,-5", "Storno,QNC,,-7", ORIGINAL)
+    assert terms(rows) == ["2026-03-16 Ann SLW 2.5 500.25 USD"]
