@@ -7,7 +7,7 @@ then be booked, often beside the row that replaces it.
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import replace
 from typing import Final
 
@@ -53,6 +53,7 @@ class SkippedReversals:
         self._entries = [at for at in entries if not hints.STATE.search(hints.words_of(layout.names[at]))]
         self._listed = SkipRules(layout, replace(format, values={}))
         self._open: dict[tuple[str, ...], tuple[int, str]] = {}
+        self._read_number: Callable[[str], str] = str
 
     def __bool__(self) -> bool:
         return bool(self._open)
@@ -68,9 +69,18 @@ class SkippedReversals:
             self._open.setdefault(terms, (line, entry))
         return terms in self._open
 
+    def compare_as_numbers(self, read_number: Callable[[str], str]) -> None:
+        """Let 2.50 match 2.5. The decimal separator is known only after all rows are noted."""
+        self._read_number = read_number
+        self._open = {self._normalise(terms): found for terms, found in self._open.items()}
+
     def take(self, cells: Sequence[Cell]) -> tuple[int, str] | None:
         """Return the line and the entry of a trade's reversal, once. ``cells`` are in the order of the places."""
-        return self._open.pop(self._read_terms(cells), None)
+        return self._open.pop(self._normalise(self._read_terms(cells)), None)
+
+    def _normalise(self, terms: tuple[str, ...]) -> tuple[str, ...]:
+        *security, quantity = terms
+        return *security, self._read_number(quantity) or quantity
 
     def _read_terms(self, cells: Sequence[Cell]) -> tuple[str, ...]:
         named = dict(zip(self._places, cells, strict=False))

@@ -169,6 +169,7 @@ class TableReader:
                 self._problem(line, "", f"{text!r} suggests that the rows are unfilled orders. {how}")
         pages = self._staging.spooled(self._pages(header, rows, on_page))
         self._spelling.decide()
+        self._reversals.compare_as_numbers(lambda text: self._number_or_none(text)[0])
         self._convert(pages)
 
     def survey(self, rows: Rows) -> None:

@@ -46,6 +46,13 @@ def test_other_skipped_entries_leave_the_trades_alone(tmp_path, entry, cells, sk
     assert terms(rows) == ["2026-03-16 Ann SLW 2.5 500.25 USD"]
 
 
+@pytest.mark.parametrize(("bought", "reversed"), [("2.5", "-2.50"), ("1000", '"(1,000.00)"')])
+def test_quantities_are_compared_as_numbers(tmp_path, bought, reversed):
+    rows = f"Buy,SLW,{bought},500.25", f"Storno,SLW,{reversed},-500.25"
+    [(row, _, cause)] = problems(read_skipping(tmp_path, "Storno", *rows))
+    assert (row, "may cancel row 2" in cause) == (3, True)
+
+
 def test_a_reversed_dividend_is_refused_beside_a_reinvested_one(tmp_path):
     file = statement("Reinvest Dividend,SLW,2.5,500.25", "Dividend Reversal,SLW,-2.5,-500.25")
     values = {"side": {"Reinvest Dividend": "buy", "Dividend Reversal": "skip"}}
