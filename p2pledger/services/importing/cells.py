@@ -127,6 +127,11 @@ class Spelling:
         """The decimal separator after ``decide``; "" if no number shows it."""
         return self._mark
 
+    @property
+    def is_mark_tied(self) -> bool:
+        """Whether as many numbers show a decimal point as a comma."""
+        return self._marks["."] == self._marks[","]
+
     def observe_number(self, cell: Cell) -> None:
         if not isinstance(cell, str) or cell.isdecimal():
             return

@@ -160,15 +160,23 @@ class Sample:
             )
         return self._kinds[at]
 
-    @cached_property
+    @property
     def decimal_mark(self) -> str:
         """The decimal separator that the mapping states or most numbers prove; "" if none does."""
+        return self._observed.mark
+
+    @property
+    def is_mark_tied(self) -> bool:
+        return self._observed.is_mark_tied
+
+    @cached_property
+    def _observed(self) -> Spelling:
         spelling = Spelling(self._format, has_dotted_days=True)
         texts = (cell for row in self.rows for cell in row if isinstance(cell, str) and not is_date(cell))
         for cell in dict.fromkeys(texts):  # The first separator wins a tie, so the order must be the file's.
             spelling.observe_number(cell)
         spelling.decide()
-        return spelling.mark
+        return spelling
 
     @cached_property
     def spelling(self) -> Spelling:

@@ -510,7 +510,7 @@ class _Proposal:
         places = [at for name, at in self._layout.places.items() if name in ("quantity", "price", "amount")]
         texts = [x for at in places for x in self._sample.cells(at) if isinstance(x, str) and re.search("[.,]", x)]
         is_open = bool(texts) and all(len(decimal_marks(text.lstrip("-"))) == 2 for text in texts)
-        return self._whole.decimal_mark * is_open
+        return self._whole.decimal_mark if is_open and not self._whole.is_mark_tied else ""
 
     def _find_shown_currency(self) -> str:
         """Return the currency that all amounts or their prices show, as in ``£5.00``. A ``$`` names none."""

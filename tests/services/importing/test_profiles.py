@@ -8,7 +8,8 @@ from openpyxl import Workbook
 
 from p2pledger.services.importing import Format, read_rows
 from p2pledger.services.importing.profiles import Sample
-from tests.services.importing.files import problems, read, with_part
+from tests.services.importing.drafts import draft
+from tests.services.importing.files import problems, questions, read, with_part
 from tests.services.importing.imports import BOND
 
 FIRMS = {"party": "Ann", "counterparty": "Bo"}
@@ -259,3 +260,12 @@ def test_a_tax_lots_term_and_a_name_are_no_direction(tmp_path, header, other, ce
 @pytest.mark.parametrize(("row", "mark"), [(["190,32", "0.99%"], ","), (["0.99%", "190,32"], ".")])
 def test_the_first_decimal_separator_wins_a_tie(row, mark):
     assert Sample([row], Format()).decimal_mark == mark
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("header", "cells"), [("Yield;Balance", "0.99%;7190,32"), ("Balance;Yield", "7190,32;0.99%")])
+def test_a_tie_does_not_decide_between_thousands_and_decimals(tmp_path, header, cells):
+    file = f"Trade Date;Side;Symbol;Qty;Amount;Ccy;{header}\n2026-03-16;Buy;SLW;1.500;3.000;EUR;{cells}"
+    text, rows = draft(tmp_path, file)
+    assert [line.partition(" = ")[0] for line in questions(text)] == ["# decimal"]
+    assert [column for _, column, _ in problems(rows)] == ["quantity", "amount"]
