@@ -152,8 +152,6 @@ def _add_proposals(report: Findings, format: Format) -> Format:
     changes: dict[str, Any] = {
         key: value for key, value in settings.items() if value is not None and not getattr(format, key)
     }
-    if "round_amounts = true" in _join_causes(report):  # No other answer lets such a row enter.
-        changes["round_amounts"] = True
     changes["defaults"] = {**(settings.get("defaults") or {}), **format.defaults}
     changes["values"] = {kind: words for kind, words in values.items() if words}
     changes["skip"] = {**(settings.get("skip") or {}), **format.skip}
@@ -202,7 +200,7 @@ class _Draft:
         self, report: Findings, format: Format, given: Format, assumed: Mapping[str, str], reasons: Mapping[str, str]
     ) -> None:
         self._report, self._format, self._given, self._assumed = report, format, given, assumed
-        self._reasons = {"round_amounts": "some payments have more decimals than their currency", **reasons}
+        self._reasons = reasons
         self._missing = [*assumed, *_list_missing(report, format)]
         self._asked = [
             header

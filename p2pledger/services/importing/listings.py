@@ -33,6 +33,7 @@ async def propose_from_ledger(market: Market, staging: Staging) -> None:
     """Add to the proposals of the sheets of holdings and trades."""
     for at, sheet in enumerate(staging.sheets):
         sheet = _leave_out_foreign_registers(sheet, staging.registers.get(at, ()), market)
+        sheet = _add_rounding(sheet) if staging.needs_rounding and sheet.table == "trades" else sheet
         staging.sheets[at] = _add_calendar(sheet, market) if staging.lacks_calendar else sheet
     unknown = staging.unknown.get("instrument", {})
     leaves_out = any(not {"skip", "ignore"}.isdisjoint(sheet.proposed_settings) for sheet in staging.sheets)
@@ -54,6 +55,13 @@ def _leave_out_foreign_registers(sheet: Sheet, values: Collection[str], market: 
         return sheet
     reasons = {**sheet.reasons, header: "the ledger has none of these registers"}
     return replace(sheet, proposals={**sheet.proposals, header: IGNORE}, reasons=reasons)
+
+
+def _add_rounding(sheet: Sheet) -> Sheet:
+    """Propose to round the payments, since no other answer lets such a row enter."""
+    settings = {**sheet.proposed_settings, "round_amounts": True}
+    reasons = {**sheet.reasons, "round_amounts": "some payments have more decimals than their currency"}
+    return replace(sheet, proposed_settings=settings, reasons=reasons)
 
 
 def _add_calendar(sheet: Sheet, market: Market) -> Sheet:

@@ -111,6 +111,8 @@ class Staging:
         """The first values of each sheet's column of registers, by the sheet's position."""
         self.lacks_calendar = False
         """Whether a row was refused because it does not name its register's calendar."""
+        self.needs_rounding = False
+        """Whether a row was refused because its payment has more decimals than its currency."""
         self._results: list[tuple[int, str, bytes | int]] = []
         self._last_ids: dict[str, int] = {}
         """The last row of each table, at which a scan can stop."""

@@ -246,6 +246,7 @@ class Trades:
             if asset.kind == AssetKind.MONEY:
                 stated = stated._replace(quantity_type=UNITS)
             quantity, amount, doubt, _, has_charges = resolve_trade(stated, self._format, quotation, money.decimals)
+        self._staging.needs_rounding |= len(amount.partition(".")[2]) > money.decimals
         legs = asset.asset, units("quantity", quantity, asset), money.asset, units("amount", amount, money)
         if calendar not in market.calendars:
             known = suggest_name(calendar, list(filter(None, market.calendars)))

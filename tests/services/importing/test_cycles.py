@@ -154,4 +154,4 @@ def test_a_stated_exchange_must_belong_to_the_cycles_market(tmp_path, directory,
 @pytest.mark.slow
 def test_a_draft_rounds_the_payments_of_fractions(tmp_path, directory):
     text = draft_on_ledger(tmp_path, directory, f"2024-06-07,Buy,{AMERICAN.isin},3,5.1255,15.3765,USD")
-    assert "\nround_amounts = true  # proposed" in text
+    assert "\nround_amounts = true  # proposed: some payments have more decimals" in text
