@@ -17,6 +17,7 @@ from p2pledger.services.importing.mapping import Format
 from p2pledger.services.importing.market import Market
 from p2pledger.services.importing.quantities import Quotation, resolve_trade
 from p2pledger.services.importing.report import Sheet
+from p2pledger.services.importing.rows import StagedTrade
 from p2pledger.services.importing.staging import BadCell, Row, Staging
 from p2pledger.services.importing.vocabulary import FACE
 
@@ -30,11 +31,12 @@ def cells_of(table: str, row: Row, format: Format) -> dict[str, str]:
     cells = {column.name: cell for column, cell in zip(columns, row.data, strict=False)}
     further = {}
     if table == "trades":
-        action, replaces, _, _, amounts, common, _, _, place, _ = row.data[len(columns) :]
-        cells |= _show_legs(StatedAmounts(*amounts), format) if amounts else {}
+        staged = StagedTrade._make(row.data)
+        cells |= _show_legs(StatedAmounts(*staged.amounts), format) if staged.amounts else {}
         cells["reference"] = plain_reference(cells["reference"])
-        further = {"action": action, "replaces": plain_reference(replaces), "common_reference": common}
-        further["place_of_trade"] = " / ".join(place[0]) if place else ""
+        further = {"action": staged.action, "replaces": plain_reference(staged.replaces)}
+        further["common_reference"] = staged.common_reference
+        further["place_of_trade"] = " / ".join(staged.place[0]) if staged.place else ""
     elif table == "instruments":
         face_value, quoted_in, _, description = row.data[len(columns) :]
         further = {"face_value": face_value, "quoted_in": quoted_in, **description}

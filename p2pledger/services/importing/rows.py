@@ -3,11 +3,8 @@
 A staged row has the cells of ``TABLES``. A party then has its broker.
 An instrument has its face value, its quotation, its local codes and the cells of its description.
 A holding has its ``StatedAmounts``, and whether its header is the template's.
-A trade has its action, the reference that it replaces, its currency as written if that was translated, its party, and
-its ``StatedAmounts`` if it has more numbers than units and a payment. These are resolved once the face value is known.
-The common reference and the type of its quantity follow. Holdings and trades then have the cause for which the row is
-refused if its instrument is money: only the ledger tells a currency from a ticker of three letters. A trade ends with
-the texts that state its place of trade and their source, if it has any.
+It ends with the cause for which it is refused if its instrument is money: only the ledger tells a currency from a
+ticker of three letters. A trade has the fields of ``StagedTrade``.
 """
 
 from __future__ import annotations
@@ -18,7 +15,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from decimal import Decimal
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from p2pledger.primitives.decimals import EXACT, exactly
 from p2pledger.services.importing.arithmetic import (
@@ -65,6 +62,35 @@ _FRACTION: Final = re.compile(r"[.,](\d+)\D*$")
 _BLANK: Final = re.compile(r"[-\u2013\u2014 ]*|n/?a|none|null", re.IGNORECASE)
 
 
+class StagedTrade(NamedTuple):
+    """A trade before its check against the ledger. It begins with the cells of ``TABLES``, and is staged as a list."""
+
+    reference: str
+    trade_date: str
+    settlement_date: str
+    seller: str
+    buyer: str
+    instrument: str
+    quantity: str
+    amount: str
+    currency: str
+    calendar: str
+    action: str
+    replaces: str
+    written_currency: str
+    """The currency as written, if that was translated."""
+    party: str
+    amounts: tuple[Any, ...] | None
+    """Its ``StatedAmounts``, if it has more numbers than units and a payment. Their meaning needs the face value."""
+    common_reference: str
+    quantity_type: str
+    money_fault: str
+    """The cause for which the row is refused if its instrument is money."""
+    place: tuple[tuple[str, ...], str] | None
+    """The texts that state its place of trade, and their source."""
+    exchanges: tuple[str, ...]
+
+
 class RowReader:
     """Converts the rows of one table. Its methods raise ``BadCell``.
 
@@ -92,7 +118,7 @@ class RowReader:
     def read(self, line: int, values: dict[str, Any], further: Sequence[Cell]) -> list[Any]:
         """Return the staged row. ``further``: the cells of the layout's charges, local codes, venues and exchanges."""
         if (table := self._layout.table) == "trades":
-            return self._trade(line, values, further)
+            return list(self._trade(line, values, further))
         if table == "holdings":
             code, quantity, power, money_fault = self._quantity(values)
             if MINOR_UNITS.get(_currency_code(values["currency"])) == values["instrument"].partition("@")[0]:
@@ -162,7 +188,7 @@ class RowReader:
             raise BadCell(name, "its header, its cell and the mapping's scale do not state the same factor")
         return powers.pop()
 
-    def _trade(self, line: int, values: dict[str, Any], further: Sequence[Cell]) -> list[Any]:
+    def _trade(self, line: int, values: dict[str, Any], further: Sequence[Cell]) -> StagedTrade:
         said = values["action"], values["status"], values["cancelled"]
         action = CANCEL if CANCEL in said else VOID if VOID in said else AMEND if AMEND in said else ""
         is_cancelled = action in (CANCEL, VOID)
@@ -200,7 +226,7 @@ class RowReader:
         reference, traded, settles = values["reference"], values["trade_date"], values["settlement_date"]
         translated = values["currency"] * (values["currency"] != currency)
         terms = seller, buyer, code, quantity, amount, currency, values["calendar"]
-        return [
+        return StagedTrade(
             reference,
             traded,
             settles,
@@ -215,7 +241,7 @@ class RowReader:
             money_fault,
             self._place(values[PLACE_OF_TRADE], further) if self._has_place else None,
             _read_texts(further[-len(self._layout.exchanges) :]) if self._layout.exchanges else (),
-        ]
+        )
 
     def _place(self, stated: str, further: Sequence[Cell]) -> tuple[tuple[str, ...], str] | None:
         """Return the texts of a row's place of trade, and their source. The option is for rows without a cell."""

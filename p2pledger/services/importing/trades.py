@@ -34,6 +34,7 @@ from p2pledger.services.importing.own_sides import OwnSideSearch
 from p2pledger.services.importing.pairing import Pairing
 from p2pledger.services.importing.places import Places
 from p2pledger.services.importing.quantities import resolve_trade
+from p2pledger.services.importing.rows import StagedTrade
 from p2pledger.services.importing.sending import Job, Sender, refusal
 from p2pledger.services.importing.staging import BadCell, Changes, Progress, Row, Staging, State
 from p2pledger.services.importing.unreferenced import UnreferencedTrades
@@ -75,18 +76,21 @@ class Trades:
                 raise InvalidInput("--separate names a reference that no row has", code="usage")
 
     async def _prefetch(self, page: list[Row]) -> None:
-        names = (name for row in page if not isinstance(row.data, tuple) for name in row.data[3:5])
+        staged = (StagedTrade._make(row.data) for row in page if not isinstance(row.data, tuple))
+        names = (name for each in staged for name in (each.seller, each.buyer))
         await self._market.prefetch(self._market.accounts_without_policy(names))
 
     async def _check(self, row: Row) -> None:
         if isinstance(row.data, tuple):  # ``_replace`` has added it.
             return
-        written, trade_day, (action, replaces, _, party) = row.data[0], _parse_day(row.data[1]), row.data[10:14]
-        self._market.note_instrument(row.data[5])
+        staged = StagedTrade._make(row.data)
+        written, trade_day = staged.reference, _parse_day(staged.trade_date)
+        action, replaces, party = staged.action, staged.replaces, staged.party
+        self._market.note_instrument(staged.instrument)
         if not written:
-            if row.data[15]:
+            if staged.common_reference:
                 raise BadCell("common_reference", "a row without its own reference cannot carry it. Ignore this column")
-            written = await self.unreferenced.identify(row, await self._read_trade(row), party, action)
+            written = await self.unreferenced.identify(row, await self._read_trade(row, staged), party, action)
             same = self._staging.find("trades", self._options.salt(written, trade_day))
             if same is not None and same.source != row.source and same.state == State.NEW:
                 if not action or ImportedTrade(*same.data).is_cancellation:  # Two files have the same whole day.
@@ -97,7 +101,7 @@ class Trades:
         salt, earlier = self._options.salt(written, trade_day), None
         if replaces and self._options.salt(replaces, trade_day) == salt:
             action, replaces = AMEND, ""
-        by, both_salt = await self._own_party(row, party) if self._is_side(party) else b"", salt
+        by, both_salt = await self._own_party(staged, party) if self._is_side(party) else b"", salt
         if by:
             salt = side_key(by, salt)
             self.search.reads_sides = True
@@ -116,20 +120,20 @@ class Trades:
         reference = plain_reference(written)
         needs_original = action == CANCEL or (action == AMEND and self._options.is_daily and not replaces)
         action, written = CANCEL if action == VOID else action, written * (written != reference)
-        trade = await self._read_trade(row, salt, reference, (action, needs_original, written))
+        trade = await self._read_trade(row, staged, salt, reference, (action, needs_original, written))
         if by:
             if not (own := self._own_account(trade, await self._market.account("party", party))):
                 raise BadCell("party", "it is neither the seller nor the buyer")
             calendar = trade.calendar or self._market.register_calendar(trade.asset).name
-            trade = self._with_owner(row, trade, own, by=by, calendar=calendar, as_both=(both_salt, trade.calendar))
+            trade = self._with_owner(staged, trade, own, by=by, calendar=calendar, as_both=(both_salt, trade.calendar))
         elif party or not self._market.listed.issuperset((trade.seller, trade.buyer)):
             if own := self._blotter_account(trade, party):
-                trade = self._with_owner(row, trade, own)
+                trade = self._with_owner(staged, trade, own)
             else:
                 self.pairing.unattributed.add(row, trade)
         elif all(map(self._market.keys_of, (trade.seller, trade.buyer))):  # A blotter may come with its parties.
             self.pairing.unattributed.add(row, trade)
-        if place := row.data[18]:
+        if place := staged.place:
             trade = await self.places.apply(trade, *place)
             self.pairing.has_named_venues |= trade.is_place_explicit and bool(trade.venue) and not trade.by
         if self._options.is_separate(trade):
@@ -148,13 +152,13 @@ class Trades:
         """Return whether a row is only its party's side. A side needs a reference."""
         return self._format.own_side or (bool(party) and self._format.references != BY_CONTENT)
 
-    async def _own_party(self, row: Row, party: str) -> bytes:
+    async def _own_party(self, staged: StagedTrade, party: str) -> bytes:
         """Return the sender of a row's side."""
         if not party:
             raise BadCell("party", "own_side needs the party whose side this is. Give --party")
         market = self._market
         own = await market.account("party", party)
-        seller, buyer = await market.account("seller", row.data[3]), await market.account("buyer", row.data[4])
+        seller, buyer = await market.account("seller", staged.seller), await market.account("buyer", staged.buyer)
         return market.sender(own, buyer if own == seller else seller)
 
     def _own_account(self, trade: ImportedTrade, party: bytes) -> bytes:
@@ -171,13 +175,13 @@ class Trades:
             return self._own_account(trade, self._market.known_account(party))
         return local[0] if len(local) == 1 else b""
 
-    def _with_owner(self, row: Row, trade: ImportedTrade, own: bytes, **of_side: Any) -> ImportedTrade:
+    def _with_owner(self, staged: StagedTrade, trade: ImportedTrade, own: bytes, **of_side: Any) -> ImportedTrade:
         """Return a trade with its owner's terms. ``of_side`` has the further fields of ``ImportedTrade.own_side``."""
         self.pairing.days[self._market.firm(own)].add(trade.trade_day)
         tolerance = None
         if self._format.cash_tolerance and trade.amount:
             tolerance = units("cash_tolerance", self._format.cash_tolerance, self._market.assets[trade.money])
-        common = plain_reference(row.data[15])
+        common = plain_reference(staged.common_reference)
         self.pairing.has_common_references |= bool(common) and not of_side
         if common or self._market.signer(own) != self._market.firm(own):
             self.pairing.needs_all_trades = True
@@ -218,29 +222,35 @@ class Trades:
                 self._staging.fail(row, "reference", "it waits for approval as one side. Give --party")
 
     async def _read_trade(
-        self, row: Row, salt: bytes = b"", reference: str = "", marks: tuple[str, bool, str] = ("", False, "")
+        self,
+        row: Row,
+        staged: StagedTrade,
+        salt: bytes = b"",
+        reference: str = "",
+        marks: tuple[str, bool, str] = ("", False, ""),
     ) -> ImportedTrade:
         """Return a row's trade. ``marks`` are its ``action``, ``needs_original`` and ``written``."""
         market = self._market
-        traded, settles, seller, buyer, code, quantity, amount, currency, calendar = row.data[1:10]
-        translated, _, amounts = row.data[12:15]
+        traded, settles, calendar = staged.trade_date, staged.settlement_date, staged.calendar
+        quantity, amount, amounts = staged.quantity, staged.amount, staged.amounts
+        currency, translated = staged.currency, staged.written_currency
         if translated and market.has_asset(translated):
             raise BadCell("currency", f"{translated} may mean {currency}, or the asset {translated}. Add its register")
         if settles == STANDARD_CYCLE:  # First, so that a draft learns the cycle while it still asks about the accounts.
-            settles = await self._apply_standard_cycle(row)
-        sides = await market.account("seller", seller), await market.account("buyer", buyer)
+            settles = await self._apply_standard_cycle(row, staged)
+        sides = await market.account("seller", staged.seller), await market.account("buyer", staged.buyer)
         if sides[0] == sides[1]:
             raise BadCell("buyer", "the buyer is also the seller")
-        asset, money = market.asset("instrument", code), market.asset("currency", currency)
+        asset, money = market.asset("instrument", staged.instrument), market.asset("currency", currency)
         if money.kind != AssetKind.MONEY or money is asset:
             raise BadCell(
                 "currency", f"{currency} is {'also the instrument' if money is asset else 'not a money asset'}"
             )
-        if asset.kind == AssetKind.MONEY and (money_fault := row.data[17]):
-            raise BadCell("quantity", money_fault)
+        if asset.kind == AssetKind.MONEY and staged.money_fault:
+            raise BadCell("quantity", staged.money_fault)
         doubt, has_charges, quotation = None, False, await market.quotation(asset.asset)
         if not amounts and quotation.quantity_type == FACE:
-            amounts = StatedAmounts(quantity, quantity_type=row.data[16], amount=(amount, "", 2))
+            amounts = StatedAmounts(quantity, quantity_type=staged.quantity_type, amount=(amount, "", 2))
         if amounts:
             stated = StatedAmounts(*amounts)
             if asset.kind == AssetKind.MONEY:
@@ -261,18 +271,17 @@ class Trades:
         terms = trade_day, max(settle_day, self._first_day), *sides, *legs, calendar
         return ImportedTrade(salt, reference, *terms, *marks, doubt=doubt, has_charges=has_charges)
 
-    async def _apply_standard_cycle(self, row: Row) -> str:
+    async def _apply_standard_cycle(self, row: Row, staged: StagedTrade) -> str:
         """Return the cycle of a row's market, as ``T+n``, and show its date in the preview. Raises ``BadCell``."""
         market, staging = self._market, self._staging
-        traded, _, _, _, code, _, _, paid_in, calendar = row.data[1:10]
-        asset, amounts = market.asset("instrument", code), row.data[14]
-        place, exchanges = row.data[18:20]
-        places = *(place[0] if place else ()), *exchanges
+        traded, calendar = staged.trade_date, staged.calendar
+        asset, amounts = market.asset("instrument", staged.instrument), staged.amounts
+        places = *(staged.place[0] if staged.place else ()), *staged.exchanges
         security = Security(asset_text(asset.asset).partition("@")[0], asset.name)
         if described := await market.description(asset.asset):
             security = security._replace(cfi=described.cfi, mic=described.mic, currency=described.currency)
         price = StatedAmounts(*amounts).price if amounts else None
-        currencies = price[1] if price else "", paid_in.partition("@")[0]
+        currencies = price[1] if price else "", staged.currency.partition("@")[0]
         applied = staging.cycles.setdefault(row.source, set())
         try:
             cycle = find_standard_cycle(security, *currencies, places, traded)
