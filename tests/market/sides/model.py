@@ -609,18 +609,12 @@ def _place_report(state, number):
             }
         return {state.with_trade(number, pair=at) for at in named}
     unreported = [at for at in pairs if not state.trades[at].terms.place]
-    free = [at for at in unreported if _equal_reports_in_doubt(state, at) <= {number}]
-    equal = [at for at in free if _is_reported_by(state, at, terms, with_accounts=False)]
+    equal = [at for at in unreported if _is_reported_by(state, at, terms, with_accounts=False)]
     if (held_by := state.trades[number].pair) in pairs and state.trades[held_by].terms.place != VENUE:
         equal = [held_by]
     if equal and not _is_awaited(state, number):
         return {state.with_trade(number, pair=at) for at in equal}
     return _accept_report(state, number)
-
-
-def _equal_reports_in_doubt(state, number):
-    reports = state.reports_of(number, Status.IN_DOUBT)
-    return {at for at in reports if _is_reported_by(state, number, state.trades[at].terms, with_accounts=False)}
 
 
 def _is_reported_by(state, number, terms, with_accounts):

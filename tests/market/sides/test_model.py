@@ -263,7 +263,7 @@ def test_no_firm_rejects_or_holds_a_report_in_doubt():
 def test_a_pair_holds_back_the_next_report_once_the_first_is_separate():
     steps = (model.enter, A1, PLAIN), (model.enter, B1, PLAIN), (model.enter_from_venue, FIRST)
     second = model.enter_from_venue, SECOND
-    assert play(*steps, second).trades[2].status is Status.MATCHED
+    assert play(*steps, second).trades[2].status is Status.IN_DOUBT
     assert play(*steps, (model.declare_separate, 1, "a"), second).trades[2].status is Status.IN_DOUBT
 
 
@@ -279,7 +279,12 @@ def test_one_firm_cannot_release_a_report_by_naming_it():
     """Each half of the pair belongs to another of the venue's two trades."""
     crossed = (model.enter, A1, PLAIN), (model.enter, B2, PLAIN)
     named = (model.enter, B1, AT_VENUE), (model.enter, A2, SECOND._replace(place=VENUE))
-    assert delivered(play(*crossed, *named, (model.enter_from_venue, FIRST), (model.enter_from_venue, SECOND))) == 14
+    steps = *crossed, *named, (model.enter_from_venue, FIRST), (model.enter_from_venue, SECOND)
+    assert delivered(play(*steps)) == 7
+    assert (
+        delivered(play(*steps, (model.cancel_trade, 1, "a"), (model.cancel_trade, 1, "b"), (model.decide_doubts,)))
+        == 14
+    )
 
 
 def test_the_guarantee_needs_one_own_reference_for_a_booking():

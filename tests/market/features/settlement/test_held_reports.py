@@ -12,8 +12,11 @@ from tests.market.features.settlement.written_trades import (
     market,
     pair,
     priced,
+    purchase,
     report,
+    sale,
     send,
+    status,
     statuses,
     taxes,
     upgrade,
@@ -47,11 +50,59 @@ def test_that_fill_becomes_a_trade_once_the_repeat_is_linked():
     assert bought(world, "b/1", "b/2") == [6, 6]
 
 
-def test_a_trade_holds_back_one_report_in_its_own_accounts_and_one_before_it():
+@pytest.mark.parametrize(("rules_version", "expected"), [(10, 12), (9, 18)])
+def test_the_first_of_two_identical_fills_may_be_the_separate_one(rules_version, expected):
+    world = market(rules_version)
+    send(world, *pair(), other := report(SALE, "U"), report())
+    send(world, affirmation(other, "b", separate=True))
+    assert bought(world, "b") == [expected]
+
+
+def test_a_trade_in_a_customers_account_may_be_reported_in_the_main_one():
     world = market()
-    fills = [report(sold_to(name), f"U{number}") for number, name in enumerate(("b/1", "b/3", "b/2", "b/2", "b/1"))]
-    send(world, *pair(sold_to("b/2")), *fills)
-    assert statuses(world, *fills) == ["in doubt", "matched", "in doubt", "matched", "matched"]
+    send(world, *pair(sold_to("b/2")), other := report(sold_to("b/1"), "U"), repeat := report())
+    send(world, affirmation(other, "b/1", separate=True), cancellations(repeat.id, "a", "b"))
+    assert (status(world, repeat), bought(world, "b/1", "b/2", "b")) == ("linked", [6, 6, 0])
+
+
+def test_a_fill_is_not_lost_if_the_firms_cancel_both_identical_reports():
+    world, fills = market(), [report(), report(SALE, "U")]
+    send(world, *pair(), *fills)
+    send(world, *(cancellations(fill.id, "a", "b") for fill in fills))
+    assert bought(world, "b") == [12]
+    assert statuses(world, *fills) == ["linked", "matched"]
+
+
+def test_firms_that_pick_different_ones_of_two_identical_fills_wait_until_they_agree():
+    world, fills = market(), [report(), report(SALE, "U")]
+    send(world, *pair(), *fills)
+    send(world, cancellations(fills[0].id, "a"), cancellations(fills[1].id, "b"))
+    wait(world)
+    assert statuses(world, *fills) == ["in doubt"] * 2
+    send(world, cancellations(fills[1].id, "a"))
+    assert bought(world, "b") == [12]
+    assert statuses(world, *fills) == ["matched", "linked"]
+
+
+@pytest.mark.parametrize("owns", ["12", "21"])
+@pytest.mark.parametrize("step", [1, -1], ids=["lower first", "higher first"])
+@pytest.mark.parametrize("lower", [0, 5])
+def test_trades_that_differ_only_in_their_charges_get_their_own_reports(lower, step, owns):
+    world, texts = market(), [f"{SALE}, a>tax {lower}" if lower else SALE, f"{SALE}, a>tax 7"]
+    for text, own in zip(texts, owns, strict=True):
+        send(world, sale(text, own=own), purchase(own=own))
+    fills = [report(text, f"T{number}") for number, text in enumerate(texts)][::step]
+    send(world, *fills)
+    send(world, *(cancellations(fill.id, "a", "b") for fill in fills))
+    assert (statuses(world, *fills), taxes(world), bought(world, "b")) == (["linked"] * 2, lower + 7, [12])
+
+
+@pytest.mark.parametrize(("count", "expected"), [(63, "matched"), (64, "linked")])
+def test_a_report_takes_no_place_of_a_pair_that_has_held_back_too_many(count, expected):
+    world = market()
+    send(world, *pair(SALE, "T"), *(report(SALE, f"U{number}") for number in range(count)))
+    send(world, own := report())
+    assert (status(world, own), bought(world, "b")) == (expected, [6 * (count + 1)])
 
 
 @pytest.mark.parametrize(("rules_version", "expected"), [(10, [6, 0, 6]), (9, [6, 6, 6])])
@@ -62,11 +113,11 @@ def test_a_trade_in_a_main_account_may_be_any_customers_fill(rules_version, expe
     assert bought(world, "b/1", "b/2", "b") == expected
 
 
-def test_a_trade_in_a_main_account_holds_back_one_fill_of_each_account_until_it_has_its_report():
+def test_a_trade_holds_back_all_equal_fills_until_it_has_its_report():
     world = market()
     fills = [report(sold_to(name), f"U{number}") for number, name in enumerate(("b/1", "b", "b/2", "b/2", "b"))]
     send(world, *pair(), *fills)
-    assert statuses(world, *fills) == ["in doubt"] * 3 + ["matched"] * 2
+    assert statuses(world, *fills) == ["in doubt"] * 5
     send(world, cancellations(fills[1].id, "a", "b"))
     assert bought(world, "b/1", "b/2", "b") == [6, 12, 12]
 
@@ -134,13 +185,3 @@ def test_a_reports_doubt_ends_if_it_came_only_from_a_transactions_limit_of_work(
     assert statuses(world, *fills[-2:]) == ["in doubt"] * 2
     wait(world)
     assert statuses(world, *fills) == ["matched"] * 59 + ["in doubt"]
-
-
-@pytest.mark.slow
-def test_a_trade_keeps_no_further_fills_in_doubt_for_lack_of_room_to_compare_them():
-    world = market(block_work=500_000)
-    send(world, *pair(), first := report(SALE, "U"))
-    send(world, fills := [*(report(priced(700 + number), "ORDER") for number in range(70)), report(SALE, "V")])
-    assert statuses(world, fills[-1]) == ["in doubt"]
-    wait(world)
-    assert statuses(world, first, *fills) == ["in doubt"] + ["matched"] * 71

@@ -195,12 +195,6 @@ def test_a_side_that_may_be_a_venues_trade_is_in_no_break():
     assert (sorted(tasks(world, BOB)), tasks(world, ALICE)) == (["compare", "correct_instruction"], [])
 
 
-def test_a_trade_of_the_firms_holds_back_one_of_several_equal_reports():
-    world, reports = with_venue(), [replace(venue_trade(), reference=f"T{number}") for number in range(3)]
-    send(world, sale(), purchase(), *reports)
-    assert [state_of(world, each) for each in reports] == ["conflicting", "matched", "matched"]
-
-
 def test_early_sides_of_one_fill_do_not_keep_an_equal_fill_waiting():
     world = with_venue()
     send(world, sale(reference="T"), purchase(reference="T"), replace(venue_trade(), reference="U"), venue_trade())

@@ -190,10 +190,13 @@ def test_a_report_that_lacked_room_for_its_search_becomes_a_trade_by_itself(monk
     assert bought(world) == 9 + 6
 
 
-@pytest.mark.parametrize(("count", "expected"), [(2, "matched"), (3, "in doubt")])
-def test_a_report_is_in_doubt_if_too_many_equal_trades_hold_back_others(count, expected, monkeypatch):
+@pytest.mark.parametrize(
+    ("rules_version", "count", "expected"),
+    [(9, 1, "matched"), (9, 2, "matched"), (10, 2, "in doubt"), (10, 3, "in doubt")],
+)
+def test_a_further_report_beside_equal_trades_that_hold_back_others(rules_version, count, expected, monkeypatch):
     monkeypatch.setattr(decision, "MAX_CANDIDATES", 2)
-    world = market()
+    world = market(rules_version)
     send_together(world, [each for number in range(count) for each in sides({}, own=f"S{number}")])
     send(world, [report(f"F{number}") for number in range(count)], last := report("LAST"))
     assert relation(world, last) == expected

@@ -27,6 +27,7 @@ The core decides only that an instruction is new (``native/market/instruction_en
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from enum import Enum, auto
 from itertools import chain, islice, product
@@ -34,6 +35,7 @@ from operator import itemgetter
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
+from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.legs.labels import (
     comparison_legs,
@@ -45,7 +47,9 @@ from p2pledger.market.features.settlement.matching.comparing import (
     Link,
     compare_side,
     has_same_principal,
+    lacking_charges,
     may_stand_for,
+    whole_legs,
 )
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport, held_reports
 from p2pledger.market.features.settlement.matching.long_search import LongSearch, has_room_to_search
@@ -59,7 +63,7 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.features.settlement.trade.parts import is_live, listing_after_parts
-from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of, load_trade, record_of
+from p2pledger.market.features.settlement.trade.record import TradeRecord, firm_of, load_trade
 from p2pledger.market.features.settlement.trade.trade_keys import (
     AWAITING_REPORT,
     BOTH_FIRMS,
@@ -85,7 +89,6 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
 )
 from p2pledger.market.features.settlement.upgrades.earlier_prices import (
     at_any_cash,
-    may_have_been_listed_with_fees,
     may_have_same_price,
 )
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
@@ -118,6 +121,7 @@ class _Mismatch(NamedTuple):
     names_other_clients: bool = False
     has_other_legs: bool = False
     has_other_reference: bool = False
+    holds_other_report: bool = False
 
 
 class Answer(Enum):
@@ -375,10 +379,10 @@ def decide_report(
         block.effort.note(SlowPath.LISTED_TRADE)
     # If both firms still wait for this report, an equal trade of theirs is another one.
     if not doubted and waiting_firms != BOTH_FIRMS:
-        doubted = _held_back_by(books, block, report) or _first_to_hold_back(books, block, report, key, equal) or unread
+        doubted = _held_back_by(books, block, report) or _trade_to_hold_back(books, block, report, key, equal) or unread
         if not doubted:
             earlier = _earlier_trades(books, block, report, key, UNREPORTED)
-            doubted = _first_to_hold_back(books, block, report, key, dict.fromkeys(earlier.found)) or earlier.unread
+            doubted = _trade_to_hold_back(books, block, report, key, dict.fromkeys(earlier.found)) or earlier.unread
         if doubted and block.has(Gate.EXACT_LINKS) and not has_room_to_search(block):
             return Decision(Answer.CONFLICT, doubted, is_in_doubt=True, is_cut_short=True)
     if doubted:
@@ -391,33 +395,31 @@ def _has_other_venue(books: Books, report: TradeRecord, other: TradeRecord) -> b
     return all(venues) and len({firm_of(books, venue) for venue in venues}) == 2
 
 
-def _first_to_hold_back(
+def _trade_to_hold_back(
     books: Books,
     block: BlockContext,
     report: TradeRecord,
     key: TradeKey,
     trades: Mapping[bytes, KeyedInstruction | None],
 ) -> TradeId:
-    """Return the first of these listed trades that keeps no equal report in doubt yet. Only one report can repeat it.
+    """Return the one of these listed trades that holds a report back; empty if none does.
 
-    The trade beyond ``MAX_CANDIDATES`` is returned in any case, since the search ends there. So is a trade whose
-    reports in doubt may well be other trades. From rules version 10 on, the trade that differs least from the report
-    comes first, so that the others stay free for their own reports.
+    Any report with a trade's figures may repeat it, so the trade holds back all of them until it has its own. The
+    trade that differs least from the report is chosen, so that the firms are asked about the likeliest one.
     """
-    has_choice = block.has(Gate.EXACT_LINKS) and len(trades) > 1
+    if not block.has(Gate.EXACT_LINKS):  # A trade holds back only one report with its figures.
+        for count, trade in enumerate(trades):
+            if count == MAX_CANDIDATES or not any(row.has_same_figures for row in held_reports(books, trade).values()):
+                return TradeId(trade)
+        return _NO_TRADE
     differing: dict[bytes, _Mismatch] = {}
-    for count, (trade, listing) in enumerate(trades.items()):
-        if count == MAX_CANDIDATES or (differing and not has_room_to_search(block)):
-            return TradeId(min(differing, key=differing.__getitem__, default=trade))
-        held = [other for other, row in held_reports(books, trade).items() if row.has_same_figures]
-        if held and not _may_be_other_trades(books, block, report, key, trade, listing, held):
-            continue
-        if not has_choice or not has_room_to_search(block):
-            return TradeId(trade)
+    for trade, listing in islice(trades.items(), MAX_CANDIDATES if len(trades) > 1 else 0):
+        if not has_room_to_search(block):
+            break
         differing[trade] = _mismatch(books, block, report, key, trade, listing)
         if not any(differing[trade]):
-            return TradeId(trade)
-    return TradeId(min(differing, key=differing.__getitem__, default=b""))
+            break
+    return TradeId(min(differing, key=differing.__getitem__, default=next(iter(trades), b"")))
 
 
 def _mismatch(
@@ -438,44 +440,46 @@ def _mismatch(
         names_other_clients=not may_be_same,
         has_other_legs=not (may_be_same and has_same_principal(books, key, report, record, agreed)),
         has_other_reference=reference_of(books, record.row) not in ("", key.reference),
+        holds_other_report=books.has_rows(HeldReport, HeldReport.prefix(trade)),
     )
 
 
 def equal_unreported_trade(books: Books, block: BlockContext, report: TradeRecord, key: TradeKey) -> TradeRecord | None:
     """Return a firms' trade with a report's figures that could hold it back; None if there is none."""
     equal, _ = within_reach(books, block, terms_key(books, key, report.row, report.legs), UNREPORTED)
-    identifier = _first_to_hold_back(books, block, report, key, dict(equal))
+    identifier = _trade_to_hold_back(books, block, report, key, dict(equal))
     trade = load_trade(books, identifier) if identifier else None
     return trade if trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade else None
 
 
-def _may_be_other_trades(
-    books: Books,
-    block: BlockContext,
-    report: TradeRecord,
-    key: TradeKey,
-    trade: bytes,
-    listing: KeyedInstruction | None,
-    held: Sequence[bytes],
-) -> bool:
-    """Return whether a new report may repeat a trade, although the reports ``held`` have that trade's figures.
+def with_nearest_charges(
+    books: Books, block: BlockContext, report: TradeRecord, key: TradeKey, trade: TradeRecord
+) -> TradeRecord:
+    """Return the trade that gets a report which both firms have taken for ``trade``.
 
-    Their cash may be equal only because of fees. And figures omit the accounts, so they may be other customers' fills.
-    A held report with the new one's own legs can take its place: it does not matter which of the two settles.
+    Pairs that differ only in their charges are one trade to the firms' answers. The report goes to the one that lacks
+    least of its charges, so that a charge which a pair states is not added to its twin. The choice comes only after
+    both answers, so a venue cannot use it to guess hidden charges.
     """
-    if not block.has(Gate.EXACT_LINKS):
-        return False
-    if not has_room_to_search(block) or may_have_been_listed_with_fees(books, block, key, trade):
-        return True
-    rivals = [each for each in held if not may_have_been_listed_with_fees(books, block, key, each)]
-    if not rivals:
-        return True
-    record = record_of(books, trade, require_instruction(books, trade))
-    add_search_work(block, (1 + len(rivals)) * SEARCH_STEP_WORK)
-    if not may_stand_for(books, key, record, first_legs(books, record, listing), report):
-        return False
-    records = (record_of(books, each, require_instruction(books, each)) for each in rivals)
-    return not any(has_same_principal(books, key, report, each, each.legs) for each in records)
+    equal = dict(within_reach(books, block, terms_key(books, key, report.row, report.legs), UNREPORTED)[0])
+    if len(equal) < 2 or trade.id not in equal:
+        return trade
+
+    def terms_of(pair: TradeRecord) -> tuple[str, Counter[LegRow]]:
+        legs = comparison_legs(books, pair.row, first_legs(books, pair, equal[pair.id]))
+        return reference_of(books, pair.row), Counter(principal_legs(legs))
+
+    def charges_apart(pair: TradeRecord) -> tuple[int, int]:
+        present = whole_legs(books, block, key, pair)
+        lacking = lacking_charges(books, report, present)
+        return sum(each.amount for each in lacking), sum(each.amount for each in charges_of(present))
+
+    twins, terms = [trade], terms_of(trade)
+    for pair in filter(None, (load_trade(books, each) for each in equal if each != trade.id)):
+        add_search_work(block, SEARCH_STEP_WORK)
+        if terms_of(pair) == terms:
+            twins.append(pair)
+    return min(twins, key=charges_apart)
 
 
 def _held_back_by(books: Books, block: BlockContext, report: TradeRecord) -> TradeId:

@@ -25,6 +25,7 @@ from p2pledger.market.features.settlement.lifecycle.ending import terminate
 from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
 from p2pledger.market.features.settlement.matching.block_bookings import bits_of, booking_firms
 from p2pledger.market.features.settlement.matching.comparing import (
+    has_same_principal,
     lacking_charges,
     states_all_deliveries,
     whole_legs,
@@ -37,6 +38,7 @@ from p2pledger.market.features.settlement.matching.decision import (
     equal_unreported_trade,
     first_legs,
     sides_awaiting,
+    with_nearest_charges,
 )
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport, forget_held_reports
 from p2pledger.market.features.settlement.matching.linking import link_side, sides_with, unread_side, with_affirmation
@@ -111,6 +113,7 @@ from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
@@ -183,6 +186,8 @@ def _try_to_take_over(
         return False
     mark, affirmed = books.savepoint(), _affirming_accounts(books, trade.id)
     with suppress(Refused):
+        if not forget_held_reports(books, trade.id) and block.has(Gate.EXACT_LINKS):
+            raise Refused(Reason.NOT_PERMITTED)  # Only the sweep of a trade deletes the remaining rows.
         halves = _dissolve_pair(books, trade)
         _make_trade(books, block, report)
         if _is_affirmed_by_a_firm(books, key, report.id):
@@ -218,7 +223,6 @@ def _has_history(books: Books, key: TradeKey, trade: TradeRecord) -> bool:
 def _dissolve_pair(books: Books, trade: TradeRecord) -> list[TradeRecord]:
     """Undo the match of the firms' trade, and return its two halves."""
     unlist(books, trade.id, trade.row)
-    forget_held_reports(books, trade.id)
     free_credit(books, trade.id, trade.row)
     return [_detach(books, half) for half in (trade.id, trade.row.pair)]
 
@@ -303,8 +307,8 @@ def _reject(books: Books, block: BlockContext, report: TradeRecord, rule: str) -
 def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, doubt: Decision) -> None:
     """Let a report wait in doubt, because it may repeat the firms' own trade.
 
-    That trade does not retire meanwhile. It holds back only this report, so a second equal report is a new trade.
-    If the transaction's limit has only cut a search short at that trade, the task searches again.
+    That trade does not retire meanwhile. If the transaction's limit has only cut a search short at that trade, the
+    task searches again.
     """
     block.effort.note(SlowPath.REPORT_IN_DOUBT)
     trade = doubt.trade
@@ -474,14 +478,33 @@ def cancel_in_doubt(
     report, trade = record_of(books, identifier, row), load_trade(books, row.conflict)
     if requested - {key.bit_of(books, each) for each in affirmation if affirmation[each].cancels}:
         put_instruction(books, identifier, row)
-    elif trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade:
-        _link_report(books, block, key, report, trade)
-    elif trade and block.has(Gate.EXACT_LINKS) and (other := equal_unreported_trade(books, block, report, key)):
-        _link_report(books, block, key, report, other)  # Its task has yet to see that the first is taken.
+    elif repeated := _repeated_trade(books, block, key, report, trade):
+        _link_report(books, block, key, report, repeated)
+    elif trade and block.has(Gate.EXACT_LINKS) and _has_identical_report(books, key, trade, report):
+        put_instruction(books, identifier, row)  # The firms' answer concerns one of the two, so this is another fill.
+        schedule(books, block.time_ms, DueKind.PLACE_AGAIN, identifier)
     elif trade is None and report.charges:  # The report came after the trade had retired.
         _reject(books, block, report, "its trade has retired, and may have paid its charges")
     else:
         terminate(books, block, identifier, replace(row, conflict=b""), Processing.CANCELLED, IsoReason.CANI)
+
+
+def _repeated_trade(
+    books: Books, block: BlockContext, key: TradeKey, report: TradeRecord, doubted: TradeRecord | None
+) -> TradeRecord | None:
+    """Return the trade to which both firms' answers link a report; None if no trade can take it."""
+    trade = doubted
+    if doubted and (doubted.row.place_of_trade or not is_live(books, doubted.id, doubted.row)):
+        # The report's task has yet to see that.
+        trade = equal_unreported_trade(books, block, report, key) if block.has(Gate.EXACT_LINKS) else None
+    return with_nearest_charges(books, block, report, key, trade) if trade and block.has(Gate.EXACT_LINKS) else trade
+
+
+def _has_identical_report(books: Books, key: TradeKey, trade: TradeRecord, report: TradeRecord) -> bool:
+    """Return whether a trade has got a report with the same principal legs as this one."""
+    rows = ((each, require_instruction(books, each)) for each in (trade.id, *trade.row.followers))
+    others = (record_of(books, each, row) for each, row in rows if row.origin is Origin.VENUE)
+    return any(has_same_principal(books, key, report, other, first_legs(books, other)) for other in others)
 
 
 def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, allocations: Sequence[TradeId]) -> None:

@@ -46,7 +46,6 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     unlist_by_terms,
 )
 from p2pledger.market.rule import BlockContext
-from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -83,16 +82,6 @@ def may_have_same_price(
         return False
     ours, theirs = terms_key(books, key, record.row, record.legs), terms_key(books, key, row, legs)
     return abs(ours.cash - theirs.cash) <= ours.tolerance + theirs.tolerance
-
-
-def may_have_been_listed_with_fees(books: Books, block: BlockContext, key: TradeKey, trade: bytes) -> bool:
-    """Return whether the cash of a trade or report under rules version 9 may differ from its price."""
-    row = books.row(InstructionRow, trade)
-    if not block.has(Gate.DEFINED_PRICE) or row is None or has_defined_price(books, row):
-        return False
-    add_search_work(block, row.leg_count * SEARCH_STEP_WORK)
-    legs = agreed_legs(books, trade, row) or legs_of(books, trade)
-    return has_unclear_price(books, row, legs) or former_terms_key(books, key, row, legs) is not None
 
 
 def mark_earlier_date(books: Books, trade_day: int) -> None:

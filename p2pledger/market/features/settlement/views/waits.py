@@ -39,7 +39,7 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
     if row.situation is Situation.BEING_REGISTERED:
         return Wait("OTHR", f"it waits while {BEING_REGISTERED}")
     if row.origin is Origin.VENUE:
-        # An identical fill has become a trade without a question, so the answer must count for that one too.
+        # The firms' sides may belong to different ones of several identical fills, so neither picks one by reference.
         question = "if it or an identical fill is"
         choice = f"{question}, both firms cancel {identifier.hex()[:16]}; if not, either affirms that as separate"
         return Wait("OTHR", f"it may be the firms' own trade {row.conflict.hex()[:16]}: {choice}", "compare")
