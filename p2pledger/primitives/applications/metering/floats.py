@@ -22,33 +22,24 @@ _CONTEXT: Final = Context(40, ROUND_HALF_EVEN, -999_999, 999_999, 1, 0, [], [])
 """It has more than twice the digits of a float, and no traps."""
 _LN_2: Final = _CONTEXT.ln(2)
 _NUMBERS: Final = (int, float, complex, Fraction)
-_BUILT_IN_POWERS: Final = tuple(getattr(kind, name) for kind in _NUMBERS for name in ("__pow__", "__rpow__"))
+_LAST_DIGIT: Final = 1e-15
+"""A relative error of a few units in a float's last place. The C library stays within one."""
 
 
 def portable_power(result: Any, base: Any, exp: Any, mod: object = None) -> Any:
-    """Return the portable value of ``base ** exp``, given its result here. A complex one raises RuntimeError."""
-    if type(result) in (float, complex) and _is_built_in_power(base, exp):
-        return _method_power(result, base, exp)
+    """Return the portable value of ``base ** exp``, given its result here. A complex one raises RuntimeError.
+
+    A number's subclass may have its own operator, or leave the power to the built-in one by ``NotImplemented``. The
+    result does not show which of them ran, so it is replaced whenever it is the power but for its last digit.
+    """
+    portable = _method_power(result, base, exp)
+    if portable is result or math.isclose(portable, result, rel_tol=_LAST_DIGIT, abs_tol=math.ulp(0)):
+        return portable
     return result
 
 
-def _is_built_in_power(base: Any, exp: Any) -> bool:
-    """Return whether Python computes ``base ** exp`` without an operator that another class defines."""
-    if getattr(type(base), "__pow__", None) not in _BUILT_IN_POWERS:
-        return False
-    if type(exp) is type(base):
-        return True  # Python does not try ``__rpow__``.
-    if isinstance(base, float) and isinstance(exp, int | float) and not isinstance(exp, type(base)):
-        return True  # Only a subclass of the base's type would go first.
-    return getattr(type(exp), "__rpow__", None) in _BUILT_IN_POWERS
-
-
-def _assigned_power(result: Any, base: Any, exp: Any) -> Any:
-    return result if hasattr(type(base), "__ipow__") else portable_power(result, base, exp)
-
-
 def _method_power(result: Any, base: Any, exp: Any, mod: object = None) -> Any:
-    """Like ``portable_power``, for a built-in method such as ``super().__pow__``."""
+    """Return the portable result of a built-in method such as ``super().__pow__``."""
     if type(result) not in (float, complex) or not (isinstance(base, _NUMBERS) and isinstance(exp, _NUMBERS)):
         return result
     if type(result) is complex:
@@ -85,7 +76,7 @@ def _recompute(result: float, function: Callable[..., Decimal], *operands: Any) 
 
 PORTABLE_RESULTS: Final[Mapping[str, Callable[..., Any]]] = {
     **dict.fromkeys(("builtins.abs", "operator.abs"), _abs),
-    **dict.fromkeys(("builtins.pow", "operator.pow"), portable_power),
+    **dict.fromkeys(("builtins.pow", "operator.ipow", "operator.pow"), portable_power),
     "__abs__": _method_abs,
     "__pow__": _method_power,
     "__rpow__": lambda result, exp, base, *_: _method_power(result, base, exp),
@@ -94,6 +85,5 @@ PORTABLE_RESULTS: Final[Mapping[str, Callable[..., Any]]] = {
     "math.log10": lambda result, x: _recompute(result, _CONTEXT.log10, x),
     "math.log2": lambda result, x: _recompute(result, lambda each: _CONTEXT.divide(_CONTEXT.ln(each), _LN_2), x),
     "math.pow": _power,
-    "operator.ipow": _assigned_power,
 }
 """Each takes the built-in's result, the receiver if it is a method, and its arguments."""

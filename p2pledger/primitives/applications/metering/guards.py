@@ -150,7 +150,8 @@ def _guard_assignment(name: str, price: Callable[[Any, Any], int]) -> Callable[[
             return apply(left, right)
         require_writable(left)
         _spend(_OPERATOR_STEPS + (price(left, right) if name in ("mul", "and") else copying_steps(right)))
-        return operation(left, _iterate(right))
+        result = operation(left, _iterate(right))
+        return portable_power(result, left, right) if name == "pow" else result
 
     return assign
 

@@ -65,6 +65,21 @@ def test_a_class_keeps_its_own_power_and_inherits_the_portable_one(tmp_path):
     assert sandbox.call("run", by="alice").value == repr([7.0] * 5 + [POWER] * 3)
 
 
+def test_a_power_that_an_own_operator_declines_is_portable(tmp_path):
+    head = f"""
+class Picky(float):
+    def __rpow__(self, other): return NotImplemented
+    def __ipow__(self, other): return NotImplemented
+class Shy(float):
+    def __pow__(self, other): return NotImplemented
+def assigned(number):
+    number **= {EXPONENT}
+    return number
+"""
+    powers = f"{BASE} ** Picky({EXPONENT}), pow(Shy({BASE}), {EXPONENT}), assigned(Picky({BASE}))"
+    assert start(tmp_path, head, f"repr([{powers}])").call("run", by="alice").value == repr([POWER] * 3)
+
+
 def test_a_power_of_two_numbers_of_one_class_is_portable(tmp_path):
     """Python never tries their ``__rpow__``."""
     sandbox = start(tmp_path, HEAD + OWN_OPERATORS, f"repr(Right({BASE}) ** Right({EXPONENT}))")
