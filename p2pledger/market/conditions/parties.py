@@ -94,7 +94,10 @@ class SubAccountByOmnibus(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class KeyedAccount(PartRow):
-    """Marks an account of no party that stands for itself in a trade key. Its registration changes that key."""
+    """Marks an account of no party that stands for itself in a trade key. Its registration changes that key.
+
+    From rules version 10 on, the mark then moves to ``former_firm_key``, so that sides can still search the former key.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 174
@@ -120,6 +123,11 @@ PRICE_PASS: Final = (1).to_bytes(32)
 
 def rekeying_key(books: Books, account: bytes) -> bytes:
     return Rekeying.key(holder_of(books, account), account)
+
+
+def former_firm_key(party: bytes, last_day: int, account: bytes) -> bytes:
+    """Return the key of a party's account that may stand for itself in trade keys up to that trade date."""
+    return KeyedAccount.key(party, min(last_day, 2**32 - 1).to_bytes(4), account)
 
 
 def is_price_pass_running(books: Books) -> bool:

@@ -263,6 +263,26 @@ int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct
     return 0;
 }
 
+int p2l_trade_key_has_former_firms(const struct p2l_trade_key *key, const struct p2l_state *state)
+{
+    uint8_t first[81] = {KEYED_ACCOUNT};
+    if (!has_shared_row(state, first, 1))
+        return 0;
+    memcpy(first + 1 + 32, key->row_key + 1, 4); /* The trade date. */
+    for (int i = 0; i < 2; i++) {
+        struct p2l_cursor cursor;
+        struct p2l_span found, row;
+        const uint8_t *firm;
+        if (!p2l_holder_of(state, key->subject + 32 * i, &firm))
+            return 1;
+        memcpy(first + 1, firm, 32);
+        p2l_cursor_open(&cursor, state, SHARED, first, 1 + 32, first);
+        if (p2l_cursor_next(&cursor, &found, &row))
+            return 1;
+    }
+    return 0;
+}
+
 struct upgrade {
     uint64_t day, height, time_ms, terms_height, price_height;
 };

@@ -25,6 +25,7 @@ from p2pledger.market.conditions.parties import (
     Owner,
     PartyAccount,
     Rekeying,
+    former_firm_key,
     has_role,
     holder_of,
     powers_need_votes,
@@ -48,6 +49,7 @@ from p2pledger.primitives.market.parties import (
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.properties import Role
 from p2pledger.primitives.schema.schemas import Operation
+from p2pledger.primitives.text.dates import DAY_MS
 
 GRANTED_BY_DEPOSITORIES: Final = frozenset({Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER, Role.INVESTOR})
 """The roles that a depository may grant and revoke. The others are offices, granted by an operator or by a vote."""
@@ -193,12 +195,21 @@ class RegisterAccountRule:
             set_account_flag(books, account, AccountFlag.OMNIBUS, True)
         if before != owner:
             merge_holder(books, block, account)
-            if block.has(Gate.FIRMS_MATCH) and not books.is_empty(Table.INSTRUCTIONS):
-                schedule(books, 0, DueKind.REKEY_INSTRUCTIONS, account)
-                if books.row(KeyedAccount, KeyedAccount.key(account)) is not None:
-                    books.put(KeyedAccount, KeyedAccount.key(account), None)
-                    books.put(Rekeying, rekeying_key(books, account), Rekeying())  # Sides read its former keys.
+            _change_firm(books, block, account, owner)
         orders.refresh_account(books, account)
+
+
+def _change_firm(books: Books, block: BlockContext, account: bytes, owner: bytes) -> None:
+    """Have a newly registered account's trades indexed under its owner, and keep those that have retired findable."""
+    is_keyed = books.row(KeyedAccount, KeyedAccount.key(account)) is not None
+    if is_keyed and block.has(Gate.EXACT_LINKS):
+        last_day = block.time_ms // DAY_MS + 1  # A market's date can be ahead of UTC.
+        books.put(KeyedAccount, former_firm_key(owner, last_day, account), KeyedAccount())
+    if block.has(Gate.FIRMS_MATCH) and not books.is_empty(Table.INSTRUCTIONS):
+        schedule(books, 0, DueKind.REKEY_INSTRUCTIONS, account)
+        if is_keyed:
+            books.put(KeyedAccount, KeyedAccount.key(account), None)
+            books.put(Rekeying, rekeying_key(books, account), Rekeying())  # Sides read its former keys.
 
 
 def merge_holder(books: Books, block: BlockContext, reference: bytes) -> int:

@@ -202,15 +202,26 @@ def _terms_of_labelled(books: Books, key: TradeKey, row: InstructionRow, legs: S
     return figures_of(books, key, row.settle_day, principal_legs(legs), tolerance)
 
 
-def figures_of(books: Books, key: TradeKey, settle_day: int, principal: Sequence[LegRow], tolerance: int) -> TermsKey:
+def figures_of(
+    books: Books,
+    key: TradeKey,
+    settle_day: int,
+    principal: Sequence[LegRow],
+    tolerance: int,
+    former_firms: Sequence[bytes] = (),
+) -> TermsKey:
+    """Return the terms of these legs. ``former_firms`` stand in the places of the key's two firms."""
     delivered, cash = [0, 0], 0
     for leg in principal:
         if leg.asset == key.security:
             delivered[key.bit_of(books, leg.giver) - 1] += leg.amount
         else:
             cash += leg.amount
+    firms = former_firms or key.firms
+    if firms[0] > firms[-1]:
+        firms, delivered = firms[::-1], delivered[::-1]
     numbers = b"".join(min(each, U64_MAX).to_bytes(8) for each in (settle_day, *delivered))
-    digest = tagged_hash(MATCHING_TAG, b"".join(key.firms) + key.security + numbers)
+    digest = tagged_hash(MATCHING_TAG, b"".join(firms) + key.security + numbers)
     return TermsKey(min(key.trade_day, LAST_DAY).to_bytes(4) + digest[:16], min(cash, U64_MAX), tolerance)
 
 
