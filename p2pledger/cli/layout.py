@@ -550,7 +550,7 @@ AFTER_REFUSAL: Final = {
     ),
     "ambiguous_affirmation": (
         "Name your booking with --own-reference. If you have none, reject their instruction. For a venue's report "
-        "in doubt, give --separate if it is a further trade, or else cancel it"
+        "in doubt, give --separate if it is a further trade and the other firm has not cancelled it, or else cancel it"
     ),
     "price_unclear": "End each money leg with ',price' or ',charge'; see 'p2pledger docs charges'",
     "not_matched": "'p2pledger instruction show' shows why. For a side that differs from its trade, name the trade",
@@ -658,7 +658,8 @@ ABOUT_TASKS: Final = {
     "cancel": "'p2pledger instruction cancel' cancels; 'instruction keep' refuses the other firm's request to cancel",
     "compare": (
         "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects. "
-        "For a venue's report, give its identifier to 'instruction cancel' or 'instruction affirm --separate'"
+        "For a venue's report, give its identifier and the task's account to 'instruction cancel' or "
+        "'instruction affirm --separate --legs D'"
     ),
     "affirm": "'p2pledger instruction show ID' has the digest for 'instruction affirm --legs D --own-reference R'",
 }

@@ -378,5 +378,5 @@ def test_reports_by_reference_and_by_terms_pay_a_retired_trades_charges_once():
     reports = venue_trade(*FEES), replace(venue_trade(*FEES), reference="U", legs=(*sale(price=701).legs, *FEES))
     send(world, *pair(price=701), *reports)
     world.pass_days(6)
-    send(world, *(Cancel(report.id, firm) for report in reports for firm in (ALICE, BOB)))
+    world.do([Cancel(report.id, firm) for report in reports for firm in (ALICE, BOB)], "alice", "bob")
     assert outcome(world) == (7, 12, 5)

@@ -287,6 +287,8 @@ def declare_separate(state, number, account):
     report = state.trades[number]
     if report.status is not Status.IN_DOUBT:
         return affirm_delivery(state, number, account)
+    if report.cancellation_requests - {firm_of(account)}:
+        raise RefusedError("the other firm takes it for their trade")
     return _accept_report(state.with_trade(number, unaffirmed=report.unaffirmed - {account}), number)
 
 
@@ -398,7 +400,7 @@ def tasks(state, unfunded=()):
         elif side.status in UNMATCHED:
             yield firm, "cancel" if side.was_paired else "correct", name
     for trade in state.trades:
-        if trade.status is Status.IN_DOUBT:
+        if trade.status is Status.IN_DOUBT and _is_asked_about(state, trade):
             yield from ((firm, "decide", trade.name) for firm in set(trade.terms.firms) - trade.cancellation_requests)
         for account in trade.terms.accounts if trade.status is Status.MATCHED else ():
             firm = firm_of(account)
@@ -613,8 +615,16 @@ def _place_report(state, number):
     if (held_by := state.trades[number].pair) in pairs and state.trades[held_by].terms.place != VENUE:
         equal = [held_by]
     if equal and not _is_awaited(state, number):
+        if held_by not in equal:  # The firms' answers were about another trade.
+            state = state.with_trade(number, cancellation_requests=frozenset())
         return {state.with_trade(number, pair=at) for at in equal}
     return _accept_report(state, number)
+
+
+def _is_asked_about(state, report):
+    """The firms are asked about one report of a pair at a time: one that a firm has answered, or else the earliest."""
+    held = [state.trades[at] for at in state.reports_of(report.pair, Status.IN_DOUBT)]
+    return report is min(held, key=lambda each: not each.cancellation_requests)
 
 
 def _is_reported_by(state, number, terms, with_accounts):

@@ -138,7 +138,9 @@ def test_two_reports_of_two_equal_trades_pay_both_their_charges(first, second):
     world, buyers = market(), (first, second)
     fills = [report(f"{sold_to(name)}, a>tax 5", f"T{number}") for number, name in enumerate(buyers)]
     send(world, *pair(sold_to("b/1")), *pair(sold_to("b/2"), own="2"), *fills)
-    send(world, *(cancellations(fill.id, "a", name) for fill, name in zip(fills, buyers, strict=True)))
+    for fill, name in zip(fills, buyers, strict=True):
+        send(world, cancellations(fill.id, "a", name))
+        wait(world, 1)
     assert (statuses(world, *fills), taxes(world)) == (["linked"] * 2, 10)
     assert bought(world, "b/1", "b/2", "b") == [6, 6, 0]
 

@@ -23,7 +23,7 @@ from p2pledger.market.features.settlement.lifecycle.participants import (
 from p2pledger.market.features.settlement.matching.bare_affirmation import match_affirmed
 from p2pledger.market.features.settlement.matching.comparing import states_all_deliveries
 from p2pledger.market.features.settlement.matching.placing import place_instruction, withdraw
-from p2pledger.market.features.settlement.matching.venue_reports import place_report
+from p2pledger.market.features.settlement.matching.venue_reports import firms_that_cancelled, place_report
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
     InstructionRow,
@@ -138,6 +138,9 @@ def _declare_separate(books: Books, block: BlockContext, operation: Affirm, part
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, why)
 
     if row.origin is Origin.VENUE:
+        others = firms_that_cancelled(books, key, part.trade) - {key.bit_of(books, part.account)}
+        if others and block.has(Gate.EXACT_LINKS):  # One firm's answer must not make the other deliver twice.
+            raise Refused(Reason.AMBIGUOUS_AFFIRMATION, "the other firm has cancelled it as your common trade")
         row = carry(books, part.trade, row, part.account, AffirmationRow(affirmed=True))
         place_report(books, block, part.trade, row, is_separate=True)
     else:

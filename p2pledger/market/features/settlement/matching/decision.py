@@ -35,7 +35,7 @@ from operator import itemgetter
 from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.market.features.settlement.legs.charges import charges_of, principal_legs
+from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, principal_legs
 from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.legs.labels import (
     comparison_legs,
@@ -47,10 +47,9 @@ from p2pledger.market.features.settlement.matching.comparing import (
     Link,
     compare_side,
     has_same_principal,
-    lacking_charges,
     may_stand_for,
-    whole_legs,
 )
+from p2pledger.market.features.settlement.matching.former_firms import trades_of_former_firms
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport, held_reports
 from p2pledger.market.features.settlement.matching.long_search import LongSearch, has_room_to_search
 from p2pledger.market.features.settlement.rows import (
@@ -94,7 +93,7 @@ from p2pledger.market.features.settlement.upgrades.earlier_prices import (
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.readers import is_closed, may_be_closed
-from p2pledger.market.rule import BlockContext
+from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
@@ -232,8 +231,18 @@ def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: Tra
             if not side.row.otc or count == MAX_CANDIDATES or _has_no_venue(books, identifier):
                 return TradeId(identifier)
     earlier = _earlier_trades(books, block, side, key, *classes)
-    doubted = (trade for trade in earlier.found if not side.row.otc or _has_no_venue(books, trade))
+    former = trades_of_former_firms(books, block, side, key)
+    found = chain(earlier.found, (trade for trade in former if not _hides_price(books, block, side, trade)))
+    doubted = (trade for trade in found if not side.row.otc or _has_no_venue(books, trade))
     return TradeId(next(doubted, earlier.unread))
+
+
+def find_doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
+    """Like ``doubted_trade``, for a view. A search that would refuse the side names no trade."""
+    try:
+        return doubted_trade(books, block, side, key)
+    except Refused:
+        return _NO_TRADE
 
 
 def _earlier_trades(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey, *classes: int) -> Candidates:
@@ -445,11 +454,13 @@ def _mismatch(
 
 
 def equal_unreported_trade(books: Books, block: BlockContext, report: TradeRecord, key: TradeKey) -> TradeRecord | None:
-    """Return a firms' trade with a report's figures that could hold it back; None if there is none."""
-    equal, _ = within_reach(books, block, terms_key(books, key, report.row, report.legs), UNREPORTED)
-    identifier = _trade_to_hold_back(books, block, report, key, dict(equal))
+    """Return a firms' trade that may be in a report's accounts, and could hold it back; None if there is none."""
+    equal = dict(within_reach(books, block, terms_key(books, key, report.row, report.legs), UNREPORTED)[0])
+    identifier = _trade_to_hold_back(books, block, report, key, equal)
     trade = load_trade(books, identifier) if identifier else None
-    return trade if trade and is_live(books, trade.id, trade.row) and not trade.row.place_of_trade else None
+    if trade is None or not is_live(books, trade.id, trade.row) or trade.row.place_of_trade:
+        return None
+    return trade if may_stand_for(books, key, trade, first_legs(books, trade, equal[identifier]), report) else None
 
 
 def with_nearest_charges(
@@ -457,29 +468,39 @@ def with_nearest_charges(
 ) -> TradeRecord:
     """Return the trade that gets a report which both firms have taken for ``trade``.
 
-    Pairs that differ only in their charges are one trade to the firms' answers. The report goes to the one that lacks
-    least of its charges, so that a charge which a pair states is not added to its twin. The choice comes only after
-    both answers, so a venue cannot use it to guess hidden charges.
+    Pairs that differ only in their charges are one trade to the firms' answers. The report goes to the one whose
+    charges are nearest to its own, so that a charge which a pair states is not added to its twin. The choice comes only
+    after both answers, so a venue cannot use it to guess hidden charges.
     """
     equal = dict(within_reach(books, block, terms_key(books, key, report.row, report.legs), UNREPORTED)[0])
     if len(equal) < 2 or trade.id not in equal:
         return trade
 
+    def legs_of_pair(pair: TradeRecord) -> Sequence[LegRow]:
+        return *comparison_legs(books, pair.row, first_legs(books, pair, equal[pair.id])), *pair.row.added_charges
+
     def terms_of(pair: TradeRecord) -> tuple[str, Counter[LegRow]]:
-        legs = comparison_legs(books, pair.row, first_legs(books, pair, equal[pair.id]))
-        return reference_of(books, pair.row), Counter(principal_legs(legs))
+        return reference_of(books, pair.row), Counter(principal_legs(legs_of_pair(pair)))
 
-    def charges_apart(pair: TradeRecord) -> tuple[int, int]:
-        present = whole_legs(books, block, key, pair)
-        lacking = lacking_charges(books, report, present)
-        return sum(each.amount for each in lacking), sum(each.amount for each in charges_of(present))
+    def charges_apart(pair: TradeRecord) -> tuple[int, int, int]:
+        stated = _charges_by_route(books, legs_of_pair(pair))
+        excess = sum(amount for route, amount in (stated - reported).items() if route in reported)
+        return excess, (reported - stated).total(), stated.total()
 
+    reported = _charges_by_route(books, comparison_legs(books, report.row, report.legs))
     twins, terms = [trade], terms_of(trade)
     for pair in filter(None, (load_trade(books, each) for each in equal if each != trade.id)):
         add_search_work(block, SEARCH_STEP_WORK)
         if terms_of(pair) == terms:
             twins.append(pair)
     return min(twins, key=charges_apart)
+
+
+def _charges_by_route(books: Books, legs: Sequence[LegRow]) -> Counter[tuple[bytes, bytes, bytes]]:
+    totals = Counter[tuple[bytes, bytes, bytes]]()
+    for charge in charges_of(legs):
+        totals[firm_route(books, charge)] += charge.amount
+    return totals
 
 
 def _held_back_by(books: Books, block: BlockContext, report: TradeRecord) -> TradeId:

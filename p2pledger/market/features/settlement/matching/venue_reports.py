@@ -22,10 +22,9 @@ from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.lifecycle.agreement import match_instruction
 from p2pledger.market.features.settlement.lifecycle.ending import terminate
-from p2pledger.market.features.settlement.lifecycle.participants import has_authorised
+from p2pledger.market.features.settlement.lifecycle.participants import has_authorised, require_able_to_trade
 from p2pledger.market.features.settlement.matching.block_bookings import bits_of, booking_firms
 from p2pledger.market.features.settlement.matching.comparing import (
-    has_same_principal,
     lacking_charges,
     states_all_deliveries,
     whole_legs,
@@ -40,7 +39,11 @@ from p2pledger.market.features.settlement.matching.decision import (
     sides_awaiting,
     with_nearest_charges,
 )
-from p2pledger.market.features.settlement.matching.held_reports import HeldReport, forget_held_reports
+from p2pledger.market.features.settlement.matching.held_reports import (
+    HeldReport,
+    forget_held_reports,
+    release_held_reports,
+)
 from p2pledger.market.features.settlement.matching.linking import link_side, sides_with, unread_side, with_affirmation
 from p2pledger.market.features.settlement.matching.placing import (
     is_being_rekeyed,
@@ -100,6 +103,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     list_linked_report,
     list_report,
     list_trade,
+    reference_of,
     replaces_allocation,
     subject_of,
     terms_key,
@@ -186,6 +190,7 @@ def _try_to_take_over(
         return False
     mark, affirmed = books.savepoint(), _affirming_accounts(books, trade.id)
     with suppress(Refused):
+        release_held_reports(books, block, trade.id)
         if not forget_held_reports(books, trade.id) and block.has(Gate.EXACT_LINKS):
             raise Refused(Reason.NOT_PERMITTED)  # Only the sweep of a trade deletes the remaining rows.
         halves = _dissolve_pair(books, trade)
@@ -315,9 +320,12 @@ def _hold_back(books: Books, block: BlockContext, key: TradeKey, report: TradeRe
     if books.row(InstructionRow, trade) and not doubt.is_cut_short:
         listing = find_by_terms(books, terms_key(books, key, report.row, report.legs), trade, (UNREPORTED,))
         books.put(HeldReport, HeldReport.key(trade, report.id), HeldReport(listing is not None))
+    row = report.row
     if block.has(Gate.EXACT_LINKS):
-        list_report(books, key, report.id, report.row)
-    row = report.row.with_situation(Situation.IN_DOUBT)
+        if row.conflict not in (b"", trade):  # The firms' answers were about another trade.
+            row = _without_doubt(books, report)
+        list_report(books, key, report.id, row)
+    row = row.with_situation(Situation.IN_DOUBT)
     put_instruction(books, report.id, replace(row, conflict=trade, reason=IsoReason.NMAT))
     retry_later(books, block, report)
 
@@ -361,6 +369,7 @@ def _link_report(books: Books, block: BlockContext, key: TradeKey, report: Trade
         list_linked_report(books, trade.id, trade_row)
     add_charges(books, block, trade.id, charges)
     if block.has(Gate.EXACT_LINKS):
+        release_held_reports(books, block, trade.id)
         _offer_to_unbooked_firm(books, block, trade.id, listing)
         pass_venue(books, block, trade.id, report.sender)
     else:
@@ -464,6 +473,11 @@ def _bar_to_charges(
     return ""
 
 
+def firms_that_cancelled(books: Books, key: TradeKey, report: bytes) -> set[int]:
+    """Return the bits of the firms that take a report in doubt for their own trade."""
+    return {key.bit_of(books, account) for account, each in participants_of(books, report) if each.cancels} - {0}
+
+
 def cancel_in_doubt(
     books: Books, block: BlockContext, identifier: TradeId, row: InstructionRow, account: bytes
 ) -> None:
@@ -476,12 +490,12 @@ def cancel_in_doubt(
     books.put(AffirmationRow, affirmation_key(identifier, account), affirmation[account])
     requested = {key.bit_of(books, each) for each in affirmation} - {0}
     report, trade = record_of(books, identifier, row), load_trade(books, row.conflict)
-    if requested - {key.bit_of(books, each) for each in affirmation if affirmation[each].cancels}:
+    if requested - firms_that_cancelled(books, key, identifier):
         put_instruction(books, identifier, row)
     elif repeated := _repeated_trade(books, block, key, report, trade):
         _link_report(books, block, key, report, repeated)
-    elif trade and block.has(Gate.EXACT_LINKS) and _has_identical_report(books, key, trade, report):
-        put_instruction(books, identifier, row)  # The firms' answer concerns one of the two, so this is another fill.
+    elif trade and block.has(Gate.EXACT_LINKS) and _is_further_fill(books, block, report, trade):
+        put_instruction(books, identifier, row)
         schedule(books, block.time_ms, DueKind.PLACE_AGAIN, identifier)
     elif trade is None and report.charges:  # The report came after the trade had retired.
         _reject(books, block, report, "its trade has retired, and may have paid its charges")
@@ -500,11 +514,19 @@ def _repeated_trade(
     return with_nearest_charges(books, block, report, key, trade) if trade and block.has(Gate.EXACT_LINKS) else trade
 
 
-def _has_identical_report(books: Books, key: TradeKey, trade: TradeRecord, report: TradeRecord) -> bool:
-    """Return whether a trade has got a report with the same principal legs as this one."""
-    rows = ((each, require_instruction(books, each)) for each in (trade.id, *trade.row.followers))
-    others = (record_of(books, each, row) for each, row in rows if row.origin is Origin.VENUE)
-    return any(has_same_principal(books, key, report, other, first_legs(books, other)) for other in others)
+def _is_further_fill(books: Books, block: BlockContext, report: TradeRecord, trade: TradeRecord) -> bool:
+    """Return whether a report that both firms have taken for a trade is to become one of its own.
+
+    That is so if they have given the same answer for another report, and no reference told them which one was right.
+    """
+    rows = (require_instruction(books, each) for each in (trade.id, *trade.row.followers))
+    references = [row.reference for row in rows if row.origin is Origin.VENUE]
+    if not references or reference_of(books, trade.row) in filter(None, references):
+        return False
+    with suppress(Refused):
+        require_able_to_trade(books, block, report.id, report.row)
+        return True
+    return False
 
 
 def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, allocations: Sequence[TradeId]) -> None:

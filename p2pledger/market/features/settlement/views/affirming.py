@@ -266,6 +266,8 @@ def _require_unanswered(
 def _terms_of_trade(read: Reading, target: _Instruction, own: Set[bytes], account: bytes, *, with_fees: bool) -> _Terms:
     """Return the terms that link a side to a trade, whose accounts are fixed. With its own fees, it affirms too."""
     books = read.books
+    if target.row.origin is Origin.VENUE and target.row.conflict:
+        raise NoView("not_affirmable", "this report is in doubt: cancel it if it is your trade, or declare it separate")
     if (key := unbooked_key(read, *target, account)) is None:
         needs = "rules version 8, and a live trade of your firm with a common reference and without your booking"
         raise NoView("not_affirmable", f"no side can be linked to this instruction: that needs {needs}")

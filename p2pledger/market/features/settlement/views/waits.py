@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import NamedTuple
 
-from p2pledger.market.features.settlement.matching.decision import doubted_trade
+from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+from p2pledger.market.features.settlement.matching.decision import find_doubted_trade
+from p2pledger.market.features.settlement.matching.held_reports import held_reports
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.rows import (
     BEING_REGISTERED,
     MATCH_REFUSED,
     InstructionRow,
     Situation,
+    TradeId,
     legs_of,
+    require_instruction,
 )
 from p2pledger.market.features.settlement.search.match_index import find_counterpart
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.trade.record import record_of
 from p2pledger.market.features.settlement.trade.trade_keys import subject_of, trading_accounts
 from p2pledger.market.reading.access import Reading
+from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import Origin
@@ -40,7 +46,7 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
         return Wait("OTHR", f"it waits while {BEING_REGISTERED}")
     if row.origin is Origin.VENUE:
         # The firms' sides may belong to different ones of several identical fills, so neither picks one by reference.
-        question = "if it or an identical fill is"
+        question = "if it or an identical live fill is"
         choice = f"{question}, both firms cancel {identifier.hex()[:16]}; if not, either affirms that as separate"
         return Wait("OTHR", f"it may be the firms' own trade {row.conflict.hex()[:16]}: {choice}", "compare")
     if not row.is_side:
@@ -51,18 +57,38 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
     return _wait_of_side(read, identifier, row)
 
 
+def is_asked_about(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
+    """Return whether the firms get a task for a report in doubt.
+
+    They are asked about one report of a trade at a time: one that a firm has answered, or else the earliest. An answer
+    releases the others, and a late answer to one of those would count as a real cancellation.
+    """
+    books = read.books
+    held = {each: require_instruction(books, each) for each in held_reports(books, row.conflict)}
+    if identifier not in held or not read.block.has(Gate.EXACT_LINKS):
+        return True
+    for each in sorted(held, key=lambda each: (not held[each].cancels, held[each].entry.height)):
+        if each == identifier:
+            break
+        with suppress(Refused):  # Nobody can declare such a report separate.
+            require_able_to_trade(books, read.block, TradeId(each), held[each])
+            return False
+    return True
+
+
 def _is_still_in_doubt(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
     """Return whether the trade that a side may repeat is unbooked. It may have retired."""
     books, key = read.books, subject_of(read.books, identifier, row)
     if key is None or books.row(InstructionRow, row.conflict):
         return bool(conflicting_trade(books, identifier, row))
-    return bool(doubted_trade(books, read.block, record_of(books, identifier, row), key))
+    return bool(find_doubted_trade(books, read.block, record_of(books, identifier, row), key))
 
 
 def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | None:
     books = read.books
     key = subject_of(books, identifier, row)
-    equal = doubted_trade(books, read.block, record_of(books, identifier, replace(row, venue=b"")), key) if key else b""
+    without_place = record_of(books, identifier, replace(row, venue=b""))
+    equal = find_doubted_trade(books, read.block, without_place, key) if key else b""
     if row.venue:
         sentence = f"it waits for the report of {read.owner_text(row.venue)}"
         if equal and (accounts := _other_own_accounts(read, identifier, row, equal)):
