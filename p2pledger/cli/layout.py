@@ -550,7 +550,8 @@ AFTER_REFUSAL: Final = {
     ),
     "ambiguous_affirmation": (
         "Name your booking with --own-reference. If you have none, reject their instruction. For a venue's report "
-        "in doubt, give --separate if it is a further trade and the other firm has not cancelled it, or else cancel it"
+        "in doubt, give --separate if it is a further trade, or else cancel it. If the firms have cancelled different "
+        "reports, both must cancel the same one"
     ),
     "price_unclear": "End each money leg with ',price' or ',charge'; see 'p2pledger docs charges'",
     "not_matched": "'p2pledger instruction show' shows why. For a side that differs from its trade, name the trade",

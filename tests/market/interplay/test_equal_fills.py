@@ -131,13 +131,20 @@ def test_firms_that_answer_all_their_tasks_cancel_no_fill(is_authorised):
     assert sorted(statuses(world, *fills)) == ["linked", "matched"]
 
 
-@pytest.mark.parametrize(("rules_version", "expected"), [(10, "ambiguous_affirmation"), (9, "ok")])
-def test_no_firm_declares_a_report_separate_that_the_other_takes_for_their_trade(rules_version, expected):
-    world, fill = market(rules_version), report()
+def test_firms_that_took_different_reports_for_their_trade_declare_neither_separate():
+    world, (first, second) = market(), fills_of(SALE, SALE)
+    send(world, *pair(), first, second, cancellations(first.id, "a"), cancellations(second.id, "b"))
+    for fill, firm in (second, "a"), (first, "b"):
+        assert verdict(world, affirmation(fill, firm, separate=True)) == "ambiguous_affirmation"
+    send(world, cancellations(first.id, "b"))
+    assert bought(world, "b") == [12]
+
+
+def test_a_task_names_the_own_trade_and_the_other_firms_answer():
+    world, fill = market(), report()
     send(world, *pair(), fill, cancellations(fill.id, "a"))
     [task] = questions(world, "b")
     assert task.sentence.endswith("That trade is your OWN. The other firm has cancelled the report")
-    assert verdict(world, affirmation(fill, "b", separate=True)) == expected
 
 
 def test_a_firm_may_declare_a_report_separate_after_its_own_cancellation():

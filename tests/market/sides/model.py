@@ -287,8 +287,9 @@ def declare_separate(state, number, account):
     report = state.trades[number]
     if report.status is not Status.IN_DOUBT:
         return affirm_delivery(state, number, account)
-    if report.cancellation_requests - {firm_of(account)}:
-        raise RefusedError("the other firm takes it for their trade")
+    held, firm = state.reports_of(report.pair, Status.IN_DOUBT), firm_of(account)
+    if report.cancellation_requests - {firm} and any(firm in state.trades[at].cancellation_requests for at in held):
+        raise RefusedError("the firms take different reports for their trade")
     return _accept_report(state.with_trade(number, unaffirmed=report.unaffirmed - {account}), number)
 
 

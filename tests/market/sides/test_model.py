@@ -207,9 +207,7 @@ def test_equal_terms_without_a_place_wait_for_an_answer(terms):
     assert {kind for _, kind, _ in model.tasks(play(report, *sides))} == {"correct"}
     assert {kind for _, kind, _ in model.tasks(play(*sides, report))} == {"decide"}
     assert delivered(play(*sides, report, (model.cancel_trade, 1, "a"), (model.cancel_trade, 1, "b"))) == 7
-    assert delivered(play(*sides, report, (model.cancel_trade, 1, "a"), (model.declare_separate, 1, "a"))) == 14
-    with pytest.raises(RefusedError):
-        model.declare_separate(play(*sides, report, (model.cancel_trade, 1, "a")), 1, "b")
+    assert delivered(play(*sides, report, (model.cancel_trade, 1, "a"), (model.declare_separate, 1, "b"))) == 14
     assert delivered(play(report, *sides, *((model.correct, own, terms._replace(place=OTC)) for own in (A1, B1)))) == 14
 
 

@@ -22,6 +22,7 @@ from p2pledger.market.features.settlement.lifecycle.participants import (
 )
 from p2pledger.market.features.settlement.matching.bare_affirmation import match_affirmed
 from p2pledger.market.features.settlement.matching.comparing import states_all_deliveries
+from p2pledger.market.features.settlement.matching.held_reports import held_reports
 from p2pledger.market.features.settlement.matching.placing import place_instruction, withdraw
 from p2pledger.market.features.settlement.matching.venue_reports import firms_that_cancelled, place_report
 from p2pledger.market.features.settlement.rows import (
@@ -38,7 +39,7 @@ from p2pledger.market.features.settlement.rows import (
 )
 from p2pledger.market.features.settlement.timing.real_time import with_agreed_attempt
 from p2pledger.market.features.settlement.trade.record import Participation, load_participation
-from p2pledger.market.features.settlement.trade.trade_keys import subject_of
+from p2pledger.market.features.settlement.trade.trade_keys import TradeKey, subject_of
 from p2pledger.market.features.settlement.unusual import note_affirmation
 from p2pledger.market.rule import BlockContext, Refused, require_account
 from p2pledger.market.slow_paths import SlowPath
@@ -138,14 +139,25 @@ def _declare_separate(books: Books, block: BlockContext, operation: Affirm, part
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, why)
 
     if row.origin is Origin.VENUE:
-        others = firms_that_cancelled(books, key, part.trade) - {key.bit_of(books, part.account)}
-        if others and block.has(Gate.EXACT_LINKS):  # One firm's answer must not make the other deliver twice.
-            raise Refused(Reason.AMBIGUOUS_AFFIRMATION, "the other firm has cancelled it as your common trade")
+        if block.has(Gate.EXACT_LINKS) and _has_crossed_answers(books, key, part):
+            raise Refused(Reason.AMBIGUOUS_AFFIRMATION, "the firms took different reports for their trade; cancel one")
         row = carry(books, part.trade, row, part.account, AffirmationRow(affirmed=True))
         place_report(books, block, part.trade, row, is_separate=True)
     else:
         row = withdraw(books, block, part.trade, row)
         place_instruction(books, block, part.trade, replace(row, otc=True), row.by)
+
+
+def _has_crossed_answers(books: Books, key: TradeKey, part: Participation) -> bool:
+    """Return whether the other firm has cancelled this report in doubt, and the affirming firm another of that trade.
+
+    Both then say that their trade is one of the fills, but each could declare the other's choice separate. The other
+    firm's cancellation alone does not suffice, since it could then escape a venue's trade.
+    """
+    own = key.bit_of(books, part.account)
+    if not firms_that_cancelled(books, key, part.trade) - {own}:
+        return False
+    return any(own in firms_that_cancelled(books, key, each) for each in held_reports(books, part.row.conflict))
 
 
 def _is_right_digest(books: Books, block: BlockContext, operation: Affirm, part: Participation) -> bool:
