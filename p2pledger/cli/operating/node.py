@@ -18,6 +18,8 @@ from p2pledger.cli.shared.risks import warn
 if TYPE_CHECKING:
     from p2pledger.client.access.cards import InstitutionCard
     from p2pledger.client.access.institution import Institution
+    from p2pledger.cluster.status import PeerLine
+    from p2pledger.engine.rpc.health import Health
 
 
 app = typer.Typer(help="Run the node of one institution.", no_args_is_help=True)
@@ -321,11 +323,9 @@ def status(
     from p2pledger.client.access.institution import Institution
     from p2pledger.cluster.status import status_of
 
+    healthy = trio.run(partial(_wait_healthy, Institution.load(directory), wait, compare=compare)) if wait else None
     institution = Institution.load(directory)
-    if wait:
-        trio.run(_wait_healthy, institution, wait)
-        institution = Institution.load(directory)
-    health, peers = trio.run(partial(status_of, institution, compare=compare))
+    health, peers = healthy or trio.run(partial(status_of, institution, compare=compare))
     is_ok = health.is_healthy and all(peer.root != "differs" for peer in peers)
     if as_json:
         about = {"name": institution.card.name, "ok": is_ok, **asdict(health)}
@@ -355,7 +355,10 @@ def status(
         raise SystemExit(1)
 
 
-async def _wait_healthy(institution: Institution, wait_s: float) -> None:
+async def _wait_healthy(
+    institution: Institution, wait_s: float, *, compare: bool
+) -> tuple[Health, list[PeerLine]] | None:
+    """Return the first healthy status; None if there is none in time. A later one may differ on a busy network."""
     import trio
 
     from p2pledger.client.access.consortium import load_genesis
@@ -371,9 +374,12 @@ async def _wait_healthy(institution: Institution, wait_s: float) -> None:
         while True:
             try:
                 # 'node recover' may be replacing the card and the node's files.
-                health, _ = await status_of(Institution.load(institution.directory), compare=False)
+                current = Institution.load(institution.directory)
+                health, peers = await status_of(current, compare=False)
+                if health.is_healthy and compare:
+                    health, peers = await status_of(current, compare=True)
                 if health.is_healthy:
-                    return
+                    return health, peers
                 sentence = f"{health.state}: {health.sentence}"
             except (BadConfiguration, CannotConnect, ConnectionLost, NodeRefused) as error:
                 sentence = ": ".join(filter(None, (error.what, error.why)))
@@ -382,6 +388,7 @@ async def _wait_healthy(institution: Institution, wait_s: float) -> None:
             if sentence != last:
                 echo(last := sentence)
             await trio.sleep(0.25)
+    return None
 
 
 @app.command()
