@@ -24,6 +24,7 @@ from tests.cluster.institutions.market import KEEPER, TIMEOUT_S
 from tests.market.features.applications.files import write, write_package
 from tests.polling import wait_until
 from tests.released.history import environment_of, find_python_3_11, program_of
+from tests.released.institutions import found_in_release
 
 pytestmark = pytest.mark.slow
 
@@ -143,32 +144,6 @@ SPINNING = """
         while True:
             pass
 """
-
-
-def found_in_release(market, names, application, python, variables, **settings):
-    """Found a network with the commands of an earlier release, and start its nodes."""
-
-    def run(*words):
-        command = [python, "-m", "p2pledger", *map(str, words)]
-        done = subprocess.run(command, cwd=market.home, capture_output=True, text=True, env=environment(**variables))
-        assert done.returncode == 0, done.stderr
-
-    for name in names:
-        roles = KEEPER if name == "A" else ("--role", "broker")
-        run("node", "init", name, "-d", name, "--address", market.address(), *roles)
-    options = "--name", "m", "--application", application, "--set", "epoch_blocks=16"
-    run("network", "genesis", "draft", market.founding, *(f"{name}/card.toml" for name in names), *options)
-    for name in names:
-        run("network", "genesis", "sign", market.founding, "-d", name, "--out", f"{name}.signature")
-    signatures = [f"{name}.signature" for name in names]
-    run("network", "genesis", "assemble", market.founding, *signatures, "--out", market.network)
-    for name in names:
-        run("node", "join", market.network, "-d", name)
-        run("application", "install", application, "-d", name)
-        market.set(name, **settings)
-    market.start(*names, python=python, **variables)
-    for name in names:
-        run("node", "status", "--wait", TIMEOUT_S, "-d", name)
 
 
 @pytest.mark.usefixtures("new_interpreters")
