@@ -322,7 +322,7 @@ class _Draft:
             yield f"# Which securities are {shown} and {len(unknown) - _MAX_ASKED_CODES:,} more?"
             yield "# Add a table of instruments to the import. Its column local_code gives the codes that are no ISINs."
             unknown = []
-        if kind in ("side", "kind") and any(may_cancel_trade(text, self._format) for text in unknown):
+        if kind in ("side", "kind") and any(map(may_cancel_trade, unknown)):
             yield "# To skip a cancellation does not undo its trade. Remove both rows, or cancel the trade."
         yield from _pairs(dict.fromkeys(unknown, UNDECIDED))
         yield from self._answer(known, self._given.values.get(kind, {}), "values.")

@@ -24,7 +24,16 @@ from p2pledger.services.importing.mapping import UNDECIDED, Format
 from p2pledger.services.importing.products import MAX_FEE
 from p2pledger.services.importing.profiles import Kind, Sample, is_blank
 from p2pledger.services.importing.repeats import find_repeating_rows, find_varying_words, read_shapes
-from p2pledger.services.importing.vocabulary import CREDIT, DESCRIBES, EXECUTED, ORDER, TOTAL, UNFILLED, key_of
+from p2pledger.services.importing.vocabulary import (
+    CREDIT,
+    DESCRIBES,
+    EXECUTED,
+    ORDER,
+    TOTAL,
+    UNFILLED,
+    VENUE_CURRENCIES,
+    key_of,
+)
 
 _FLAG: Final = re.compile(r"correct|korrekt|delet|\brev\b|\bcxl|\bbust|amend|\bshort(?: (?:s[ae]l|ind|flag|pos)|$)")
 _NO: Final = re.compile(r"no?|non|nein|false|否")
@@ -111,7 +120,7 @@ def _judge_repeats(columns: Assignment, at: int) -> str:
     if quantity is None or sample.kind(at) is not Kind.TEXT or not columns.having("instrument"):
         return ""
     within, words = columns.having("party", "instrument", "side"), columns.words[at]
-    if _is_venue(words) or hints.IDENTIFIER.search(words):
+    if _is_venue(words, sample.values(at)) or hints.IDENTIFIER.search(words):
         return ""
     if columns.table == "trades":
         if _has_trade_references(columns):
@@ -130,9 +139,11 @@ def _judge_repeats(columns: Assignment, at: int) -> str:
     return ""
 
 
-def _is_venue(words: str) -> bool:
+def _is_venue(words: str, values: set[str]) -> bool:
     """Return whether a header only names exchanges. In Brazil, ``Mercado`` tells spot trades from forwards."""
-    return words != "mercado" and bool(hints.VENUE.search(words))
+    if words == "mercado":
+        return all(text.upper() in VENUE_CURRENCIES for text in values)
+    return bool(hints.VENUE.search(words))
 
 
 def _has_trade_references(columns: Assignment) -> bool:
@@ -157,7 +168,7 @@ def _judge_classes(columns: Assignment, at: int) -> str:
         return "only an order has a validity, and nothing shows that these were executed. If all were, ignore it"
     shapes, securities = read_shapes(sample, at), columns.having("instrument")
     classes = list(dict.fromkeys(shapes))
-    if sample.kind(at) is not Kind.TEXT or _is_venue(words) or not securities:
+    if sample.kind(at) is not Kind.TEXT or _is_venue(words, sample.values(at)) or not securities:
         return ""
     if not 1 < len(classes) <= _MAX_CLASSES or len(classes) == len(shapes) > 2:
         return ""

@@ -14,7 +14,8 @@ from typing import Final
 from p2pledger.services.importing import hints
 from p2pledger.services.importing.cells import Cell, text_in
 from p2pledger.services.importing.layout import Layout
-from p2pledger.services.importing.mapping import SKIP, Format
+from p2pledger.services.importing.mapping import Format
+from p2pledger.services.importing.profiles import read_side
 from p2pledger.services.importing.skips import SkipRules
 
 _MAX_REVERSALS: Final = 10_000
@@ -25,17 +26,9 @@ _REINVESTED: Final = re.compile(r"dividend|reinvest|wiederanlage|herbeleg", re.I
 _SIGN: Final = re.compile(r"[-+()\u2212\s]")
 
 
-def may_cancel_trade(entry: str, format: Format) -> bool:
-    """Return whether an entry may undo a trade. A reverse split or a reversed dividend only has a trade's units."""
-    if _DIVIDEND.search(entry) and not _books_dividends(format):
-        return False
+def may_cancel_trade(entry: str) -> bool:
+    """Return whether an entry may undo a trade. A reverse split only has a trade's units."""
     return bool(hints.NO_LIVE_TRADE.search(_REVERSE_SPLIT.sub("", entry)))
-
-
-def _books_dividends(format: Format) -> bool:
-    """Return whether a mapping makes a trade of an entry such as ``Reinvest Dividend``."""
-    entries = (each for name in ("side", "kind") for each in format.values.get(name, {}).items())
-    return any(meaning != SKIP and _REINVESTED.search(text) for text, meaning in entries)
 
 
 class SkippedReversals:
@@ -45,7 +38,6 @@ class SkippedReversals:
     """
 
     def __init__(self, layout: Layout, format: Format) -> None:
-        self._format = format
         self._places = places = layout.places
         self._terms = [name for name in ("instrument", "quantity") if name in places]
         entries = [places[name] for name in ("side", "kind") if name in places and "quantity" in places]
@@ -61,10 +53,12 @@ class SkippedReversals:
     def note(self, line: int, row: Sequence[Cell]) -> bool:
         """Remember a skipped row if its entry speaks of a cancellation. Return False if there is no room for it."""
         entries = (text_in(row[at]) for at in self._entries if at < len(row))
-        entry = next((each for each in entries if may_cancel_trade(each, self._format)), "")
+        entry = next(filter(may_cancel_trade, entries), "")
         if not entry or self._listed.match(row):
             return True
         terms = self._read_terms([row[at] if at < len(row) else "" for at in self._places.values()])
+        if terms in self._open and _DIVIDEND.search(self._open[terms][1]):  # It must not hide a cancellation.
+            self._open[terms] = line, entry
         if len(self._open) < _MAX_REVERSALS:
             self._open.setdefault(terms, (line, entry))
         return terms in self._open
@@ -72,11 +66,27 @@ class SkippedReversals:
     def compare_as_numbers(self, read_number: Callable[[str], str]) -> None:
         """Let 2.50 match 2.5. The decimal separator is known only after all rows are noted."""
         self._read_number = read_number
-        self._open = {self._normalise(terms): found for terms, found in self._open.items()}
+        self._open = {each: found for terms, found in self._open.items() for each in self._readings(terms)}
+
+    def _readings(self, terms: tuple[str, ...]) -> list[tuple[str, ...]]:
+        """If all booked numbers are whole, none shows the separator, and ``1,000`` may be a thousand or one."""
+        *security, quantity = terms
+        if self._read_number(quantity):
+            return [self._normalise(terms)]
+        return [terms, *((*security, re.sub(mark, "", quantity)) for mark in ("[.,]", "[.,]0*$"))]
 
     def take(self, cells: Sequence[Cell]) -> tuple[int, str] | None:
         """Return the line and the entry of a trade's reversal, once. ``cells`` are in the order of the places."""
-        return self._open.pop(self._normalise(self._read_terms(cells)), None)
+        terms = self._normalise(self._read_terms(cells))
+        if terms in self._open and _DIVIDEND.search(self._open[terms][1]) and not self._may_reinvest(cells):
+            return None
+        return self._open.pop(terms, None)
+
+    def _may_reinvest(self, cells: Sequence[Cell]) -> bool:
+        """Return whether a trade's entries say more than buy or sell, as ``DRIP`` does."""
+        named = zip(self._places, cells, strict=False)
+        text = " ".join(text_in(cell) for name, cell in named if name in ("side", "kind"))
+        return bool(_REINVESTED.search(text)) or not (read_side(text) or hints.guess_side(text)[0])
 
     def _normalise(self, terms: tuple[str, ...]) -> tuple[str, ...]:
         *security, quantity = terms

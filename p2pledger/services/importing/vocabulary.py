@@ -215,8 +215,14 @@ VENUE_CURRENCIES: Final = {
     for currency, venues in {
         "USD": "XNYS XNAS XNGS XNMS XNCM XASE ARCX BATS NYSE NASDAQ AMEX ARCA",
         "CAD": "XTSE XTSX TSX",
-        "EUR": "XETR XFRA XGAT XPAR XAMS XBRU XLIS XMIL MTAA XMAD XHEL XWBO XDUB XETRA TRADEGATE",
-        "GBP": "XLON LSE",
+        "EUR": "XETR XFRA XGAT XPAR XAMS XBRU XLIS XMIL MTAA XMAD XHEL XWBO XDUB XETRA TRADEGATE "
+        "XMSM XATH XSTU XMUN XDUS XHAM XBER XETA FRAA ETFP",
+        "GBP": "XLON AIMX LSE",
+        "MXN": "XMEX",
+        "CZK": "XPRA",
+        "HUF": "XBUD",
+        "RON": "XBSE",
+        "ISK": "XICE",
         "CHF": "XSWX",
         "SEK": "XSTO",
         "NOK": "XOSL",

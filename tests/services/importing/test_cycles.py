@@ -155,3 +155,15 @@ def test_a_stated_exchange_must_belong_to_the_cycles_market(tmp_path, directory,
 def test_a_draft_rounds_the_payments_of_fractions(tmp_path, directory):
     text = draft_on_ledger(tmp_path, directory, f"2024-06-07,Buy,{AMERICAN.isin},3,5.1255,15.3765,USD")
     assert "\nround_amounts = true  # proposed: some payments have more decimals" in text
+
+
+LISTINGS = "MX XMEX MXN,CZ XPRA CZK,HU XBUD HUF,RO XBSE RON,IS XICE ISK,IE XMSM EUR,GR XATH EUR,DE XSTU EUR,DE XETA EUR"
+
+
+@pytest.mark.parametrize("listing", [*LISTINGS.split(","), "IE ETFP EUR", "GB AIMX GBP"])
+def test_a_home_listing_keeps_its_cycle(listing):
+    country, mic, currency = listing.split()
+    share = Security(f"{country}9900000012", "Sallow Rail", "ESVUFR", mic, currency)
+    assert find_standard_cycle(share, currency, currency, [], "2026-03-16").business_days == (
+        1 if country == "MX" else 2
+    )

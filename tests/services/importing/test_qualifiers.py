@@ -214,3 +214,7 @@ def test_an_open_status_beside_a_settlement_date_is_a_live_trade(tmp_path):
     cells = "Executed,2026-03-18|Pending,2026-03-18"
     text, rows = draft_trades(tmp_path, "Status,Settlement Date", cells, TRADES[:2], amount="Amount")
     assert (questions(text), len(terms(rows))) == ([], 2)
+
+
+def test_a_column_mercado_of_known_exchanges_is_no_question(tmp_path):
+    assert asked(draft_trades(tmp_path, "Mercado", "NYSE|NASDAQ|NYSE")[0]) == []

@@ -77,3 +77,25 @@ def test_repeated_terms_need_no_room(tmp_path, monkeypatch):
     monkeypatch.setattr(reversals, "_MAX_REVERSALS", 1)
     rows = read_skipping(tmp_path, "Storno", "Storno,QNC,,-5", "Storno,QNC,,-7", ORIGINAL)
     assert terms(rows) == ["2026-03-16 Ann SLW 2.5 500.25 USD"]
+
+
+def read_reinvesting(folder, entry, *rows):
+    values = {"side": {entry: "buy", "Dividend Reversal": "skip"}}
+    return read(folder, statement(*rows), references="content", defaults=GIVEN, values=values)
+
+
+@pytest.mark.parametrize("entry", ["DRIP", "Div Reinv", "Réinvestissement"])
+def test_a_reversed_dividend_is_refused_beside_any_reinvestment(tmp_path, entry):
+    rows = read_reinvesting(tmp_path, entry, f"{entry},SLW,2.5,500.25", "Dividend Reversal,SLW,-2.5,-500.25")
+    assert [row for row, _, _ in problems(rows)] == [3]
+
+
+def test_a_reversed_cash_dividend_leaves_an_ordinary_purchase_alone(tmp_path):
+    rows = "Buy,SLW,100,5000.25", "Reinvest Shares,QNC,1.5,50.25", "Dividend Reversal,SLW,100,-12.50"
+    assert problems(read_reinvesting(tmp_path, "Reinvest Shares", *rows)) == []
+
+
+@pytest.mark.parametrize(("bought", "reversed"), [("1000", '"-1,000"'), ("100", "-100.000")])
+def test_quantities_are_compared_in_a_table_of_whole_numbers(tmp_path, bought, reversed):
+    rows = read_skipping(tmp_path, "Storno", f"Buy,SLW,{bought},500", f"Storno,SLW,{reversed},-500")
+    assert [row for row, _, _ in problems(rows)] == [3]
