@@ -23,7 +23,7 @@ from types import FunctionType, MethodDescriptorType, MethodType, ModuleType, Wr
 from typing import Any, Final, SupportsAbs
 
 from p2pledger.primitives.applications.metering.addresses import require_no_address
-from p2pledger.primitives.applications.metering.floats import PORTABLE_RESULTS
+from p2pledger.primitives.applications.metering.floats import PORTABLE_FUNCTIONS, PORTABLE_RESULTS
 from p2pledger.primitives.applications.metering.meter import LOADING, LimitExceeded, Meter, active_meter, state_error
 from p2pledger.primitives.applications.metering.patterns import charge_pattern, compiling_steps
 from p2pledger.primitives.applications.metering.precision import require_precision_of_call
@@ -133,9 +133,12 @@ _CALLBACK_KEYWORDS: Final = {
 }
 """Any other function may keep such an argument as a value, as ``dict`` does."""
 _TAKING_FACTORIES: Final = _names(collections="defaultdict", dataclasses="field", pydantic="Field PrivateAttr")
-_NEEDED_WHILE_LOADING: Final = {*_CALLBACK_POSITIONS, *_TAKING_FACTORIES, *PORTABLE_RESULTS} | _names(
-    builtins="frozenset set", functools="cmp_to_key partial", operator="methodcaller"
-)
+_NEEDED_WHILE_LOADING: Final = {
+    *_CALLBACK_POSITIONS,
+    *_TAKING_FACTORIES,
+    *PORTABLE_FUNCTIONS,
+    *PORTABLE_RESULTS,
+} | _names(builtins="frozenset set", functools="cmp_to_key partial", operator="methodcaller")
 _READS_CLOCK: Final = "differs between validators: use ctx.time_ms"
 _READS_ZONE: Final = "uses the validator's own time zone: use a datetime with a zone, such as UTC"
 _UNREPEATABLE: Final = {
@@ -330,7 +333,7 @@ def _call(function: Any, receiver: Any, name: str, /, *given: Any, **options: An
         function, arguments, options = _ChargedFormatter().vformat, [receiver, *values], {}
     if function is functools.partial:
         return _GuardedPartial(*arguments, **options)
-    result = function(*arguments, **options)
+    result = PORTABLE_FUNCTIONS.get(name, function)(*arguments, **options)
     if function is operator.methodcaller:  # In a class, a bare partial would get ``self``.
         return staticmethod(functools.partial(_call_method, arguments[0], tuple(arguments[1:]), options))
     if make_portable := PORTABLE_RESULTS.get(name):

@@ -22,20 +22,34 @@ _CONTEXT: Final = Context(40, ROUND_HALF_EVEN, -999_999, 999_999, 1, 0, [], [])
 """It has more than twice the digits of a float, and no traps."""
 _LN_2: Final = _CONTEXT.ln(2)
 _NUMBERS: Final = (int, float, complex, Fraction)
-_LAST_DIGIT: Final = 1e-15
-"""A relative error of a few units in a float's last place. The C library stays within one."""
+_BUILT_IN_POWERS: Final = tuple(getattr(kind, name) for kind in _NUMBERS for name in ("__pow__", "__rpow__"))
 
 
-def portable_power(result: Any, base: Any, exp: Any, mod: object = None) -> Any:
-    """Return the portable value of ``base ** exp``, given its result here. A complex one raises RuntimeError.
+def portable_power(base: Any, exp: Any, mod: Any = None) -> Any:
+    """Return ``pow(base, exp, mod)``. A built-in operator's float is portable, and its complex raises RuntimeError.
 
-    A number's subclass may have its own operator, or leave the power to the built-in one by ``NotImplemented``. The
-    result does not show which of them ran, so it is replaced whenever it is the power but for its last digit.
+    A number's subclass may have its own operator, which may decline. A result does not show which operator gave it,
+    so this tries them in Python's order (the language reference, "Emulating numeric types").
     """
-    portable = _method_power(result, base, exp)
-    if portable is result or math.isclose(portable, result, rel_tol=_LAST_DIGIT, abs_tol=math.ulp(0)):
-        return portable
-    return result
+    if mod is not None or not (isinstance(base, _NUMBERS) and isinstance(exp, _NUMBERS)):
+        return pow(base, exp, mod)
+    left: Any = type(base)
+    right: Any = type(exp)
+    attempts = [(left.__pow__, base, exp)]
+    if right is not left:
+        goes_first = issubclass(right, left) and right.__rpow__ is not left.__rpow__
+        attempts.insert(0 if goes_first else 1, (right.__rpow__, exp, base))
+    for method, receiver, other in attempts:
+        if (result := method(receiver, other)) is not NotImplemented:
+            return _method_power(result, base, exp) if method in _BUILT_IN_POWERS else result
+    raise TypeError(f"unsupported operand type(s) for ** or pow(): {left.__name__!r} and {right.__name__!r}")
+
+
+def assign_power(base: Any, exp: Any) -> Any:
+    """Like ``portable_power``, for ``**=``."""
+    method = getattr(type(base), "__ipow__", None)
+    result = method(base, exp) if method else NotImplemented
+    return portable_power(base, exp) if result is NotImplemented else result
 
 
 def _method_power(result: Any, base: Any, exp: Any, mod: object = None) -> Any:
@@ -57,7 +71,12 @@ def _method_abs(result: Any, number: Any) -> Any:
 
 
 def _power(result: float, base: Any, exp: Any) -> float:
-    return _recompute(result, _CONTEXT.power, float(base), float(exp))
+    return _recompute(result, _CONTEXT.power, _to_float(base), _to_float(exp))
+
+
+def _to_float(number: Any) -> float:
+    """The built-in functions read a float's own value, whatever its class's ``__float__`` returns."""
+    return float.__float__(number) if isinstance(number, float) else float(number)
 
 
 def _log(_result: float, number: Any, *base: Any) -> float:
@@ -66,7 +85,7 @@ def _log(_result: float, number: Any, *base: Any) -> float:
 
 
 def _recompute(result: float, function: Callable[..., Decimal], *operands: Any) -> float:
-    numbers = [_CONTEXT.create_decimal(each if isinstance(each, int) else float(each)) for each in operands]
+    numbers = [_CONTEXT.create_decimal(each if isinstance(each, int) else _to_float(each)) for each in operands]
     if not all(each and each.is_finite() for each in numbers):
         return result
     if meter := active_meter():
@@ -76,7 +95,6 @@ def _recompute(result: float, function: Callable[..., Decimal], *operands: Any) 
 
 PORTABLE_RESULTS: Final[Mapping[str, Callable[..., Any]]] = {
     **dict.fromkeys(("builtins.abs", "operator.abs"), _abs),
-    **dict.fromkeys(("builtins.pow", "operator.ipow", "operator.pow"), portable_power),
     "__abs__": _method_abs,
     "__pow__": _method_power,
     "__rpow__": lambda result, exp, base, *_: _method_power(result, base, exp),
@@ -87,3 +105,9 @@ PORTABLE_RESULTS: Final[Mapping[str, Callable[..., Any]]] = {
     "math.pow": _power,
 }
 """Each takes the built-in's result, the receiver if it is a method, and its arguments."""
+PORTABLE_FUNCTIONS: Final[Mapping[str, Callable[..., Any]]] = {
+    "builtins.pow": portable_power,
+    "operator.ipow": assign_power,
+    "operator.pow": portable_power,
+}
+"""Each runs in the built-in's place."""

@@ -12,7 +12,7 @@ from typing import Any, Final
 from p2pledger.primitives.applications.metering import prices
 from p2pledger.primitives.applications.metering.addresses import require_no_address
 from p2pledger.primitives.applications.metering.calls import guard_call, require_writable, uncounted
-from p2pledger.primitives.applications.metering.floats import portable_power
+from p2pledger.primitives.applications.metering.floats import assign_power, portable_power
 from p2pledger.primitives.applications.metering.meter import active_meter, state_error
 from p2pledger.primitives.applications.metering.precision import LimitedPrecision
 from p2pledger.primitives.applications.metering.sets import public_type, with_order
@@ -122,7 +122,7 @@ def _close_with_run(function: Callable[..., Any]) -> Callable[..., Any]:
 
 
 def _guard_operator(name: str, price: Callable[[Any, Any], int]) -> Callable[[Any, Any], Any]:
-    operation = getattr(operator, f"__{name}__")
+    operation = portable_power if name == "pow" else getattr(operator, f"__{name}__")
     is_cheap_for_integers = price not in (prices.price_power, prices.price_shift)
 
     def apply(left: Any, right: Any) -> Any:
@@ -133,8 +133,6 @@ def _guard_operator(name: str, price: Callable[[Any, Any], int]) -> Callable[[An
         result = operation(left, right)
         if name == "mod":
             require_no_address(result, left, right)
-        elif name == "pow":
-            result = portable_power(result, left, right)
         return with_order(result)
 
     return apply
@@ -143,15 +141,14 @@ def _guard_operator(name: str, price: Callable[[Any, Any], int]) -> Callable[[An
 def _guard_assignment(name: str, price: Callable[[Any, Any], int]) -> Callable[[Any, Any], Any]:
     """Return the guard of an operator such as ``+=``, which changes its left operand if that is mutable."""
     special, apply = f"__i{name}__", _guard_operator(name, price)
-    operation = getattr(operator, special)
+    operation = assign_power if name == "pow" else getattr(operator, special)
 
     def assign(left: Any, right: Any) -> Any:
         if type(left) is int or not hasattr(type(left), special):
             return apply(left, right)
         require_writable(left)
         _spend(_OPERATOR_STEPS + (price(left, right) if name in ("mul", "and") else copying_steps(right)))
-        result = operation(left, _iterate(right))
-        return portable_power(result, left, right) if name == "pow" else result
+        return operation(left, _iterate(right))
 
     return assign
 

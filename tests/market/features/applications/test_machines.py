@@ -80,6 +80,22 @@ def assigned(number):
     assert start(tmp_path, head, f"repr([{powers}])").call("run", by="alice").value == repr([POWER] * 3)
 
 
+@pytest.mark.parametrize(
+    ("kind", "method", "value", "expected"),
+    [
+        ("float", "__pow__(self, exp): return round(float(self) ** exp, 2)", "N(1.1) ** 2", 1.21),
+        ("float", "__pow__(self, exp): return 2j", "N(-4) ** 0.5", 2j),
+        ("complex", "__pow__(self, exp): return 7.0", "N(1, 2) ** 2", 7.0),
+        ("int", "__pow__(self, exp): return 7.0", "pow(base=N(10 ** 400), exp=0.5)", 7.0),
+        ("float", "__float__(self): return round(self, 2)", f"N({BASE}) ** {EXPONENT}", POWER),
+        ("float", "__float__(self): return round(self, 2)", f"math.pow(N({BASE}), {EXPONENT})", POWER),
+    ],
+)
+def test_a_power_uses_the_methods_that_python_would(tmp_path, kind, method, value, expected):
+    sandbox = start(tmp_path, f"{HEAD}class N({kind}):\n    def {method}\n", f"repr({value})")
+    assert sandbox.call("run", by="alice").value == repr(expected)
+
+
 def test_a_power_of_two_numbers_of_one_class_is_portable(tmp_path):
     """Python never tries their ``__rpow__``."""
     sandbox = start(tmp_path, HEAD + OWN_OPERATORS, f"repr(Right({BASE}) ** Right({EXPONENT}))")
