@@ -96,7 +96,7 @@ class SubAccountByOmnibus(PartRow):
 class KeyedAccount(PartRow):
     """Marks an account of no party that stands for itself in a trade key. Its registration changes that key.
 
-    From rules version 10 on, the mark then moves to ``former_firm_key``, so that sides can still search the former key.
+    From rules version 10 on, the mark then moves to ``former_firm_key``, so that its former keys can be found.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -127,7 +127,12 @@ def rekeying_key(books: Books, account: bytes) -> bytes:
 
 def former_firm_key(party: bytes, last_day: int, account: bytes) -> bytes:
     """Return the key of a party's account that may stand for itself in trade keys up to that trade date."""
-    return KeyedAccount.key(party, min(last_day, 2**32 - 1).to_bytes(4), account)
+    return KeyedAccount.key(bytes(8), party, min(last_day, 2**32 - 1).to_bytes(4), account)
+
+
+def former_firms_prefix(party: bytes = b"") -> bytes:
+    """The zeros set these keys apart from those of unregistered accounts, so that one seek shows if there are any."""
+    return KeyedAccount.prefix(bytes(8) + party)
 
 
 def is_price_pass_running(books: Books) -> bool:

@@ -371,7 +371,7 @@ static int may_have_equal_trade(const struct p2l_state *state, const struct p2l_
     if (!p2l_has_prefix(state, SHARED, key->row_key, P2L_TRADE_DATE_PREFIX))
         return 0;
     return !p2l_terms_key_make(&terms, key, state, row, legs, count) || p2l_terms_key_lists_any(&terms, state, key->sender_bit) ||
-           p2l_terms_key_lists_any(&terms, state, P2L_BOTH_FIRMS) || (row->venue_size == 0 && p2l_trade_key_has_former_firms(key, state)) ||
+           p2l_terms_key_lists_any(&terms, state, P2L_BOTH_FIRMS) ||
            may_equal_earlier_trade(state, key, row, legs, kinds, count, key->sender_bit, P2L_BOTH_FIRMS);
 }
 

@@ -247,9 +247,33 @@ static int has_shared_row(const struct p2l_state *state, const uint8_t *prefix, 
     return p2l_cursor_next(&cursor, &found, &row);
 }
 
+/* Whether _former_firms in former_firms.py has an account to read. */
+static int has_former_firms(const struct p2l_trade_key *key, const struct p2l_state *state)
+{
+    enum { AT_PARTY = 1 + 8, AT_LAST_DAY = AT_PARTY + 32 };
+    uint8_t first[81] = {KEYED_ACCOUNT};
+    if (!has_shared_row(state, first, AT_PARTY))
+        return 0;
+    memcpy(first + AT_LAST_DAY, key->row_key + AT_DAY, 4);
+    for (int i = 0; i < 2; i++) {
+        struct p2l_cursor cursor;
+        struct p2l_span found, row;
+        const uint8_t *firm;
+        if (!p2l_holder_of(state, key->subject + 32 * i, &firm))
+            return 1;
+        memcpy(first + AT_PARTY, firm, 32);
+        p2l_cursor_open(&cursor, state, SHARED, first, AT_LAST_DAY, first);
+        if (p2l_cursor_next(&cursor, &found, &row))
+            return 1;
+    }
+    return 0;
+}
+
 int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct p2l_state *state)
 {
     uint8_t prefix[81] = {REKEYING};
+    if (has_former_firms(key, state))
+        return 1;
     if (!has_shared_row(state, prefix, 1))
         return 0;
     for (int i = 0; i < 2; i++) {
@@ -258,26 +282,6 @@ int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct
             return 1;
         memcpy(prefix + 1, firm, 32);
         if (has_shared_row(state, prefix, 1 + 32))
-            return 1;
-    }
-    return 0;
-}
-
-int p2l_trade_key_has_former_firms(const struct p2l_trade_key *key, const struct p2l_state *state)
-{
-    uint8_t first[81] = {KEYED_ACCOUNT};
-    if (!has_shared_row(state, first, 1))
-        return 0;
-    memcpy(first + 1 + 32, key->row_key + 1, 4); /* The trade date. */
-    for (int i = 0; i < 2; i++) {
-        struct p2l_cursor cursor;
-        struct p2l_span found, row;
-        const uint8_t *firm;
-        if (!p2l_holder_of(state, key->subject + 32 * i, &firm))
-            return 1;
-        memcpy(first + 1, firm, 32);
-        p2l_cursor_open(&cursor, state, SHARED, first, 1 + 32, first);
-        if (p2l_cursor_next(&cursor, &found, &row))
             return 1;
     }
     return 0;

@@ -45,9 +45,7 @@ int p2l_terms_key_is_full(const struct p2l_terms_key *terms, const struct p2l_st
 int p2l_terms_key_concerns_report(const struct p2l_terms_key *terms, const struct p2l_state *state, uint64_t rules_version);
 int p2l_terms_key_list(struct p2l_terms_key *terms, const struct p2l_trade_key *key, struct p2l_journal *journal, int class,
                        const uint8_t id[32]);
-/* Whether trades_of_former_firms in former_firms.py has a key to search. */
-int p2l_trade_key_has_former_firms(const struct p2l_trade_key *key, const struct p2l_state *state);
-/* is_being_rekeyed in placing.py. */
+/* is_being_rekeyed in placing.py, or move_former_listings in former_firms.py may have work. */
 int p2l_trade_key_is_being_rekeyed(const struct p2l_trade_key *key, const struct p2l_state *state);
 /* TradeKey.bit_of, or -1. */
 int p2l_trade_key_bit(const struct p2l_trade_key *key, const struct p2l_state *state, const uint8_t *account);

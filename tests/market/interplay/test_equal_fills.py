@@ -140,6 +140,27 @@ def test_firms_that_took_different_reports_for_their_trade_declare_neither_separ
     assert bought(world, "b") == [12]
 
 
+def test_a_false_cancellation_lets_no_firm_escape_another_customers_fill():
+    world, (own, other) = market(), fills_of(SALE, sold_to("b/1"))
+    send(world, *pair(), own, other, cancellations(own.id, "b"), cancellations(other.id, "a"))
+    send(world, affirmation(other, "b/1", separate=True))
+    assert bought(world, "b", "b/1") == [6, 6]
+
+
+def test_the_firms_get_one_question_for_several_equal_trades():
+    world, fills = market(), fills_of(SALE, SALE, TAXED)
+    send(world, *pair(), sale(TAXED, own="2"), purchase(own="2"))
+    for fill in fills:
+        send(world, fill)
+    [task] = questions(world, "a")
+    assert (task.reference, task.sentence.rpartition(". ")[2]) == (fills[0].id, "You have several such trades")
+    send(world, cancellations(fills[0].id, "a", "b"))
+    wait(world, 1)
+    assert asked(world, "a") == [fills[1].id]
+    send(world, affirmation(fills[1], "a", separate=True), cancellations(fills[2].id, "a", "b"))
+    assert (taxes(world), bought(world, "b")) == (5, [18])
+
+
 def test_a_task_names_the_own_trade_and_the_other_firms_answer():
     world, fill = market(), report()
     send(world, *pair(), fill, cancellations(fill.id, "a"))
@@ -381,8 +402,36 @@ def test_a_side_in_the_main_account_may_repeat_a_trade_from_before_the_registrat
 
 def test_a_side_is_refused_if_it_has_too_many_former_keys_to_search(monkeypatch):
     world = registered_after("a>desk 6 shares, desk>a 600", "b")
-    send(world, waiting := sale(priced(700)), purchase(priced(800), venue=SSE))
     monkeypatch.setattr(former_firms, "MAX_PASSED", 1)
-    assert verdict(world, sale(own="2")) == "not_permitted"
-    assert verdict(world, sale(SALE, "X", own="3", otc=True)) == "ok"
-    assert (status(world, waiting), asked(world, "a"), asked(world, "b")) == ("waiting", [], [])
+    assert verdict(world, sale()) == "not_permitted"
+    assert verdict(world, sale(trade_day=TODAY + 4, settle_day=TODAY + 4)) == "ok"
+
+
+FREE = "a>desk 6 shares"
+
+
+@pytest.fixture(params=[False, True], ids=["unregistered", "registered"])
+def received(request):
+    """A market in which the account ``desk`` has received a venue's free delivery, which the pass cannot reach."""
+    world = market()
+    open_desk(world)
+    send(world, report(FREE))
+    run(world, at(TODAY, 15))
+    if request.param:
+        send(world, registration("b"))
+        wait(world)
+    return world
+
+
+def test_a_repeated_report_is_rejected_after_a_registration(received):
+    send(received, repeat := report(FREE, number=1))
+    assert (status(received, repeat), bought(received, "desk")) == ("rejected", [6])
+
+
+@pytest.mark.parametrize(
+    ("reference", "place"), [("T", {}), ("T", {"otc": True}), ("T", {"venue": SSE}), ("", {"venue": SSE})]
+)
+def test_late_sides_are_linked_after_a_registration(received, reference, place):
+    sides = side("a", "desk", FREE, reference, **place), side("desk", "a", FREE, reference, **place)
+    send(received, *sides)
+    assert (statuses(received, *sides), bought(received, "desk")) == (["linked"] * 2, [6])

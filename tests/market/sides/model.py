@@ -288,7 +288,9 @@ def declare_separate(state, number, account):
     if report.status is not Status.IN_DOUBT:
         return affirm_delivery(state, number, account)
     held, firm = state.reports_of(report.pair, Status.IN_DOUBT), firm_of(account)
-    if report.cancellation_requests - {firm} and any(firm in state.trades[at].cancellation_requests for at in held):
+    chosen = [state.trades[at].terms for at in held if firm in state.trades[at].cancellation_requests]
+    is_identical = any((each.accounts, each.cash) == (report.terms.accounts, report.terms.cash) for each in chosen)
+    if report.cancellation_requests - {firm} and is_identical:
         raise RefusedError("the firms take different reports for their trade")
     return _accept_report(state.with_trade(number, unaffirmed=report.unaffirmed - {account}), number)
 
@@ -623,8 +625,10 @@ def _place_report(state, number):
 
 
 def _is_asked_about(state, report):
-    """The firms are asked about one report of a pair at a time: one that a firm has answered, or else the earliest."""
-    held = [state.trades[at] for at in state.reports_of(report.pair, Status.IN_DOUBT)]
+    """The firms are asked about one report of equal pairs at a time: one that a firm has answered, or the earliest."""
+    unreported = [at for at, each in enumerate(state.trades) if each.is_live and not each.terms.place]
+    pairs = {report.pair, *(at for at in unreported if _is_reported_by(state, at, report.terms, with_accounts=False))}
+    held = [each for each in state.trades if each.status is Status.IN_DOUBT and each.pair in pairs]
     return report is min(held, key=lambda each: not each.cancellation_requests)
 
 

@@ -21,7 +21,7 @@ from p2pledger.market.features.settlement.lifecycle.participants import (
     require_able_to_trade,
 )
 from p2pledger.market.features.settlement.matching.bare_affirmation import match_affirmed
-from p2pledger.market.features.settlement.matching.comparing import states_all_deliveries
+from p2pledger.market.features.settlement.matching.comparing import has_same_principal, states_all_deliveries
 from p2pledger.market.features.settlement.matching.held_reports import held_reports
 from p2pledger.market.features.settlement.matching.placing import place_instruction, withdraw
 from p2pledger.market.features.settlement.matching.venue_reports import firms_that_cancelled, place_report
@@ -38,7 +38,7 @@ from p2pledger.market.features.settlement.rows import (
     require_revocable,
 )
 from p2pledger.market.features.settlement.timing.real_time import with_agreed_attempt
-from p2pledger.market.features.settlement.trade.record import Participation, load_participation
+from p2pledger.market.features.settlement.trade.record import Participation, load_participation, record_of
 from p2pledger.market.features.settlement.trade.trade_keys import TradeKey, subject_of
 from p2pledger.market.features.settlement.unusual import note_affirmation
 from p2pledger.market.rule import BlockContext, Refused, require_account
@@ -149,15 +149,17 @@ def _declare_separate(books: Books, block: BlockContext, operation: Affirm, part
 
 
 def _has_crossed_answers(books: Books, key: TradeKey, part: Participation) -> bool:
-    """Return whether the other firm has cancelled this report in doubt, and the affirming firm another of that trade.
+    """Return whether the other firm has cancelled this report in doubt, and the affirming firm an identical one.
 
-    Both then say that their trade is one of the fills, but each could declare the other's choice separate. The other
-    firm's cancellation alone does not suffice, since it could then escape a venue's trade.
+    Both then say that their trade is one of the fills, but each could declare the other's choice separate. In any
+    other case a refusal would let the other firm escape a venue's trade.
     """
-    own = key.bit_of(books, part.account)
+    own, report = key.bit_of(books, part.account), record_of(books, part.trade, part.row)
     if not firms_that_cancelled(books, key, part.trade) - {own}:
         return False
-    return any(own in firms_that_cancelled(books, key, each) for each in held_reports(books, part.row.conflict))
+    chosen = (each for each in held_reports(books, part.row.conflict) if own in firms_that_cancelled(books, key, each))
+    others = (record_of(books, each, require_instruction(books, each)) for each in chosen)
+    return any(has_same_principal(books, key, report, other, other.legs) for other in others)
 
 
 def _is_right_digest(books: Books, block: BlockContext, operation: Affirm, part: Participation) -> bool:

@@ -12,7 +12,7 @@ long_search.py       reads many listings, as far as the transaction has room
 held_reports.py      keeps a trade while a report may repeat it
 searches.py          matches two instructions that both wait, as after a long search
 rekeying.py          places instructions again, after an upgrade or a registration
-former_firms.py      the trades that a registration has left under their former keys
+former_firms.py      moves the listings that a registration has left under former keys
 bare_affirmation.py  an affirmation that names no booking
 near_matches.py      the instructions that such an affirmation may repeat
 """

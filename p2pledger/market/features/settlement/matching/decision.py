@@ -49,7 +49,6 @@ from p2pledger.market.features.settlement.matching.comparing import (
     has_same_principal,
     may_stand_for,
 )
-from p2pledger.market.features.settlement.matching.former_firms import trades_of_former_firms
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport, held_reports
 from p2pledger.market.features.settlement.matching.long_search import LongSearch, has_room_to_search
 from p2pledger.market.features.settlement.rows import (
@@ -93,7 +92,7 @@ from p2pledger.market.features.settlement.upgrades.earlier_prices import (
 from p2pledger.market.features.settlement.upgrades.earlier_trades import list_earlier_trades
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.reading.readers import is_closed, may_be_closed
-from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.market.rule import BlockContext
 from p2pledger.market.slow_paths import SlowPath
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
@@ -231,18 +230,8 @@ def doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: Tra
             if not side.row.otc or count == MAX_CANDIDATES or _has_no_venue(books, identifier):
                 return TradeId(identifier)
     earlier = _earlier_trades(books, block, side, key, *classes)
-    former = trades_of_former_firms(books, block, side, key)
-    found = chain(earlier.found, (trade for trade in former if not _hides_price(books, block, side, trade)))
-    doubted = (trade for trade in found if not side.row.otc or _has_no_venue(books, trade))
+    doubted = (trade for trade in earlier.found if not side.row.otc or _has_no_venue(books, trade))
     return TradeId(next(doubted, earlier.unread))
-
-
-def find_doubted_trade(books: Books, block: BlockContext, side: TradeRecord, key: TradeKey) -> TradeId:
-    """Like ``doubted_trade``, for a view. A search that would refuse the side names no trade."""
-    try:
-        return doubted_trade(books, block, side, key)
-    except Refused:
-        return _NO_TRADE
 
 
 def _earlier_trades(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey, *classes: int) -> Candidates:

@@ -27,6 +27,7 @@ from p2pledger.market.features.settlement.lifecycle.participants import require_
 from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent, reject, reopen
 from p2pledger.market.features.settlement.lifecycle.waiting import stop_waiting, wait_for_counterpart
 from p2pledger.market.features.settlement.matching.decision import Answer, Decision, decide_side, doubted_trade
+from p2pledger.market.features.settlement.matching.former_firms import move_former_listings
 from p2pledger.market.features.settlement.matching.linking import link_side, put_conflicting
 from p2pledger.market.features.settlement.matching.long_search import has_room_to_search
 from p2pledger.market.features.settlement.matching.pairing import pair
@@ -107,6 +108,7 @@ def place_instruction(
     if is_being_rekeyed(books, key):
         wait_for_registration(books, block, side)
         return
+    move_former_listings(books, block, side, key)
     answers_trade = bool(answers) and require_instruction(books, answers).matched is Matched.MATCHED
     decision = decide_side(books, block, side, key, answers if answers_trade else b"")
     if decision.answer is not Answer.NEW:

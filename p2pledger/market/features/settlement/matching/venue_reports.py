@@ -39,6 +39,7 @@ from p2pledger.market.features.settlement.matching.decision import (
     sides_awaiting,
     with_nearest_charges,
 )
+from p2pledger.market.features.settlement.matching.former_firms import move_former_listings
 from p2pledger.market.features.settlement.matching.held_reports import (
     HeldReport,
     forget_held_reports,
@@ -140,6 +141,7 @@ def place_report(
     if is_being_rekeyed(books, key):
         wait_for_registration(books, block, report)
         return
+    move_former_listings(books, block, report, key)
 
     named = sides_with(books, block, key, SIDE) if key.reference else []
     among_reports = Decision(Answer.NEW)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.conditions.venues import venues_of
-from p2pledger.market.features.settlement.matching.decision import find_doubted_trade
+from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
     Matched,
@@ -52,7 +52,7 @@ def place_status(books: Books, block: BlockContext, identifier: bytes, row: Inst
         return "awaits_report", b""
     # A side that came before the venue's report is marked only when a counterpart arrives.
     key = subject_of(books, identifier, row)
-    equal = find_doubted_trade(books, block, record_of(books, identifier, row), key) if key else b""
+    equal = doubted_trade(books, block, record_of(books, identifier, row), key) if key else b""
     return "in_doubt" if equal else "", equal
 
 

@@ -50,7 +50,7 @@ from p2pledger.market.features.settlement.views.reasons import Standing, moved_t
 from p2pledger.market.features.settlement.views.selection import queued_by_last_day, queued_in_assets
 from p2pledger.market.features.settlement.views.shortfalls import is_funded_net, needed_free
 from p2pledger.market.features.settlement.views.sides import rejection_tasks
-from p2pledger.market.features.settlement.views.waits import Wait, is_asked_about, wait_of
+from p2pledger.market.features.settlement.views.waits import Wait, equal_trades, is_asked_about, wait_of
 from p2pledger.market.holdings.due import DueItem, DueKind, is_scheduled
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.asset_indexes import asset_subject
@@ -203,14 +203,17 @@ def _report_tasks(
 ) -> Iterator[TaskLine]:
     """Ask each firm that has not answered whether a venue's report in doubt repeats its own trade."""
     books, participants = read.books, dict(participants_of(read.books, identifier))
-    key = subject_of(books, identifier, row)
-    if not row.conflict or key is None or not is_asked_about(read, identifier, row):
+    if not row.conflict or (key := subject_of(books, identifier, row)) is None:
+        return
+    if not is_asked_about(read, identifier, row, trades := equal_trades(read, key, identifier, row)):
         return
     answered = {0, *firms_that_cancelled(books, key, identifier)}
     what = (
         f"the report {row.name or identifier.hex()[:8]} of {read.called(row.by)} is held back, because {wait.sentence}"
     )
-    if books.row(InstructionRow, row.conflict) and (own := further_reference(books, row.conflict, accounts, "")):
+    if len(trades) > 1:
+        what += ". You have several such trades"
+    elif books.row(InstructionRow, row.conflict) and (own := further_reference(books, row.conflict, accounts, "")):
         what += f". That trade is your {own}"
     if len(answered) > 1:
         what += ". The other firm has cancelled the report"

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
 from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
-from p2pledger.market.features.settlement.matching.decision import find_doubted_trade
+from p2pledger.market.features.settlement.matching.decision import doubted_trade
 from p2pledger.market.features.settlement.matching.held_reports import held_reports
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
 from p2pledger.market.features.settlement.rows import (
@@ -21,7 +22,14 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.features.settlement.search.match_index import find_counterpart
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.trade.record import record_of
-from p2pledger.market.features.settlement.trade.trade_keys import subject_of, trading_accounts
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    UNREPORTED,
+    TradeKey,
+    subject_of,
+    terms_key,
+    trading_accounts,
+    with_equal_terms,
+)
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.rule import Refused
 from p2pledger.primitives.chain.versions import Gate
@@ -45,8 +53,8 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
     if row.situation is Situation.BEING_REGISTERED:
         return Wait("OTHR", f"it waits while {BEING_REGISTERED}")
     if row.origin is Origin.VENUE:
-        # The firms' sides may belong to different ones of several identical fills, so neither picks one by reference.
-        question = "if it or an identical live fill is"
+        # Each side may belong to another of several identical fills, and the report to another equal trade.
+        question = "if it or an identical live fill is an unreported trade of theirs"
         choice = f"{question}, both firms cancel {identifier.hex()[:16]}; if not, either affirms that as separate"
         return Wait("OTHR", f"it may be the firms' own trade {row.conflict.hex()[:16]}: {choice}", "compare")
     if not row.is_side:
@@ -57,22 +65,26 @@ def wait_of(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | Non
     return _wait_of_side(read, identifier, row)
 
 
-def is_asked_about(read: Reading, identifier: bytes, row: InstructionRow) -> bool:
-    """Return whether the firms get a task for a report in doubt.
+def equal_trades(read: Reading, key: TradeKey, identifier: bytes, row: InstructionRow) -> list[bytes]:
+    """Return the trade that holds a report in doubt, and the others that have the report's figures and no report."""
+    terms = terms_key(read.books, key, row, legs_of(read.books, identifier))
+    others = (trade for trade, _ in with_equal_terms(read.books, terms, UNREPORTED))
+    return list(dict.fromkeys((row.conflict, *others)))
 
-    They are asked about one report of a trade at a time: one that a firm has answered, or else the earliest. An answer
-    releases the others, and a late answer to one of those would count as a real cancellation.
+
+def is_asked_about(read: Reading, identifier: bytes, row: InstructionRow, trades: Sequence[bytes]) -> bool:
+    """Return whether the firms get a task for a report in doubt, given its ``equal_trades``.
+
+    They are asked about one equal report at a time: one that a firm has answered, or else the earliest. Each answer
+    changes the question about the others, and a late answer to a released one would count as a real cancellation.
     """
-    books = read.books
-    held = {each: require_instruction(books, each) for each in held_reports(books, row.conflict)}
-    if identifier not in held or not read.block.has(Gate.EXACT_LINKS):
-        return True
-    for each in sorted(held, key=lambda each: (not held[each].cancels, held[each].entry.height)):
-        if each == identifier:
-            break
-        with suppress(Refused):  # Nobody can declare such a report separate.
-            require_able_to_trade(books, read.block, TradeId(each), held[each])
-            return False
+    books, rank = read.books, (not row.cancels, row.entry.height, identifier)
+    for each in (each for trade in trades for each in held_reports(books, trade) if read.block.has(Gate.EXACT_LINKS)):
+        other = require_instruction(books, each)
+        if (not other.cancels, other.entry.height, each) < rank:
+            with suppress(Refused):  # Nobody can declare such a report separate.
+                require_able_to_trade(books, read.block, TradeId(each), other)
+                return False
     return True
 
 
@@ -81,14 +93,14 @@ def _is_still_in_doubt(read: Reading, identifier: bytes, row: InstructionRow) ->
     books, key = read.books, subject_of(read.books, identifier, row)
     if key is None or books.row(InstructionRow, row.conflict):
         return bool(conflicting_trade(books, identifier, row))
-    return bool(find_doubted_trade(books, read.block, record_of(books, identifier, row), key))
+    return bool(doubted_trade(books, read.block, record_of(books, identifier, row), key))
 
 
 def _wait_of_side(read: Reading, identifier: bytes, row: InstructionRow) -> Wait | None:
     books = read.books
     key = subject_of(books, identifier, row)
     without_place = record_of(books, identifier, replace(row, venue=b""))
-    equal = find_doubted_trade(books, read.block, without_place, key) if key else b""
+    equal = doubted_trade(books, read.block, without_place, key) if key else b""
     if row.venue:
         sentence = f"it waits for the report of {read.owner_text(row.venue)}"
         if equal and (accounts := _other_own_accounts(read, identifier, row, equal)):
