@@ -22,7 +22,7 @@ _MAX_REVERSALS: Final = 10_000
 _REVERSE_SPLIT: Final = re.compile(r"reverse (?:stock )?split", re.IGNORECASE)
 _DIVIDEND: Final = re.compile(r"^(?:dividende? \w+|\w+ dividende?)$", re.IGNORECASE)
 """Matches a dividend only in a short entry. A longer one may be a reinvestment, or name a fund."""
-_REINVESTED: Final = re.compile(r"dividend|reinvest|wiederanlage|herbeleg", re.IGNORECASE)
+_REINVESTED: Final = re.compile(r"dividend|drip|r[eé]inv|wiederanlage|herbeleg", re.IGNORECASE)
 _SIGN: Final = re.compile(r"[-+()\u2212\s]")
 
 
@@ -66,7 +66,8 @@ class SkippedReversals:
     def compare_as_numbers(self, read_number: Callable[[str], str]) -> None:
         """Let 2.50 match 2.5. The decimal separator is known only after all rows are noted."""
         self._read_number = read_number
-        self._open = {each: found for terms, found in self._open.items() for each in self._readings(terms)}
+        noted = sorted(self._open.items(), key=lambda each: not _DIVIDEND.search(each[1][1]))  # A cancellation wins.
+        self._open = {each: found for terms, found in noted for each in self._readings(terms)}
 
     def _readings(self, terms: tuple[str, ...]) -> list[tuple[str, ...]]:
         """If all booked numbers are whole, none shows the separator, and ``1,000`` may be a thousand or one."""

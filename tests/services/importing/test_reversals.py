@@ -99,3 +99,18 @@ def test_a_reversed_cash_dividend_leaves_an_ordinary_purchase_alone(tmp_path):
 def test_quantities_are_compared_in_a_table_of_whole_numbers(tmp_path, bought, reversed):
     rows = read_skipping(tmp_path, "Storno", f"Buy,SLW,{bought},500", f"Storno,SLW,{reversed},-500")
     assert [row for row, _, _ in problems(rows)] == [3]
+
+
+def test_a_reversed_dividend_hides_no_cancellation_in_another_spelling(tmp_path):
+    rows = "Buy,SLW,100,5000.25", "Storno,SLW,-100,-5000.25", "Dividend Reversal,SLW,100.00,-12.50"
+    values = {"side": {"Storno": "skip", "Dividend Reversal": "skip"}}
+    found = problems(read(tmp_path, statement(*rows), references="content", defaults=GIVEN, values=values))
+    assert [row for row, _, _ in found] == [3]
+
+
+@pytest.mark.parametrize("entry", ["Buy DRIP", "Buy - Div Reinv", "Achat réinvestissement"])
+def test_a_reinvestment_that_also_says_buy(tmp_path, entry):
+    rows = f"{entry},SLW,2.5,500.25", "Dividend Reversal,SLW,-2.5,-500.25"
+    values = {"side": {entry: "buy", "Dividend Reversal": "skip"}}
+    found = problems(read(tmp_path, statement(*rows), references="content", defaults=GIVEN, values=values))
+    assert [row for row, _, _ in found] == [3]
