@@ -40,6 +40,8 @@ def portable_power(base: Any, exp: Any, mod: Any = None) -> Any:
         goes_first = issubclass(right, left) and right.__rpow__ is not left.__rpow__
         attempts.insert(0 if goes_first else 1, (right.__rpow__, exp, base))
     for method, receiver, other in attempts:
+        if method is Fraction.__pow__ and isinstance(exp, float | complex):  # It would hand over to the exponent.
+            return portable_power(_to_float(base), exp)
         if (result := method(receiver, other)) is not NotImplemented:
             return _method_power(result, base, exp) if method in _BUILT_IN_POWERS else result
     raise TypeError(f"unsupported operand type(s) for ** or pow(): {left.__name__!r} and {right.__name__!r}")
@@ -58,7 +60,7 @@ def _method_power(result: Any, base: Any, exp: Any, mod: object = None) -> Any:
         return result
     if type(result) is complex:
         raise RuntimeError("a complex power differs between validators: is the base negative by mistake?")
-    return _power(result, base, exp)
+    return _power(result, *map(_exact_number, (base, exp)))
 
 
 def _abs(result: Any, number: Any) -> Any:
@@ -72,6 +74,11 @@ def _method_abs(result: Any, number: Any) -> Any:
 
 def _power(result: float, base: Any, exp: Any) -> float:
     return _recompute(result, _CONTEXT.power, _to_float(base), _to_float(exp))
+
+
+def _exact_number(number: Any) -> Any:
+    """Return a whole number as a plain ``int``. An operator reads its value, and calls no ``__float__``."""
+    return int.__int__(number.numerator) if isinstance(number, int | Fraction) and number.denominator == 1 else number
 
 
 def _to_float(number: Any) -> float:

@@ -87,6 +87,8 @@ def assigned(number):
         ("float", "__pow__(self, exp): return 2j", "N(-4) ** 0.5", 2j),
         ("complex", "__pow__(self, exp): return 7.0", "N(1, 2) ** 2", 7.0),
         ("int", "__pow__(self, exp): return 7.0", "pow(base=N(10 ** 400), exp=0.5)", 7.0),
+        ("float", "__rpow__(self, base): return 9.0", "Fraction(1, 2) ** N(2.5)", 9.0),
+        ("int", "__float__(self): return int(self) / 100", "N(400) ** 0.5", 20.0),
         ("float", "__float__(self): return round(self, 2)", f"N({BASE}) ** {EXPONENT}", POWER),
         ("float", "__float__(self): return round(self, 2)", f"math.pow(N({BASE}), {EXPONENT})", POWER),
     ],
