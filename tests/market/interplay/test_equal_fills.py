@@ -2,7 +2,6 @@
 
 import pytest
 
-from p2pledger.market.features.settlement.matching import former_firms
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.chain.transactions import Issue
@@ -36,7 +35,6 @@ from tests.market.features.settlement.written_trades import (
     purchase,
     registration,
     report,
-    retire,
     sale,
     send,
     side,
@@ -358,80 +356,3 @@ def test_a_registration_lets_no_trade_settle_twice(history, reports_first):
     assert statuses(world, *fills) == ["in doubt", "in doubt", "matched"]
     send(world, cancellations(fills[0].id, "a", "desk"))
     assert bought(world, "desk", day=TODAY + 3) == [14]
-
-
-@pytest.mark.parametrize("is_registered", [False, True], ids=["unregistered", "registered"])
-@pytest.mark.parametrize("history", ["settled", "retired"])
-@pytest.mark.parametrize("text", ["a>desk 6 shares, desk>a 600", "a>desk 6 shares"], ids=["paid", "free"])
-def test_late_sides_do_not_repeat_a_report_that_settled_before_a_registration(text, history, is_registered):
-    world = market()
-    open_desk(world)
-    world.do(AuthoriseVenue(ACCOUNTS["desk"], SSE, True), "a", "desk")
-    send(world, fill := report(text))
-    run(world, at(TODAY, 15))
-    if history == "retired":
-        retire(world, fill)
-    if is_registered:
-        send(world, registration("b"))
-        wait(world)
-    for late in side("a", "desk", text), side("desk", "a", text):
-        verdict(world, late)
-    assert bought(world, "desk", day=TODAY + 3) == [6]
-
-
-def registered_after(text, firm):
-    """Return a market in which the account ``desk`` was registered after its venue's trade had retired."""
-    world = market()
-    open_desk(world)
-    world.do(AuthoriseVenue(ACCOUNTS["desk"], SSE, True), "a", "desk")
-    send(world, fill := report(text))
-    retire(world, fill)
-    send(world, registration(firm))
-    wait(world)
-    return world
-
-
-@pytest.mark.parametrize(("other", "firm"), [("a", "b"), ("b", "a")])
-@pytest.mark.parametrize("text", ["{0}>{1} 6 shares, {1}>{0} 600", "{1}>{0} 6 shares, {0}>{1} 600"])
-def test_a_side_in_the_main_account_may_repeat_a_trade_from_before_the_registration(text, other, firm):
-    world, stated = registered_after(text.format(other, "desk"), firm), text.format(other, firm)
-    sides = side(other, firm, stated), side(firm, other, stated), side(firm, other, stated, own="OTC", otc=True)
-    send(world, *sides, dearer := side(firm, other, stated.replace("600", "601"), own="DEARER"))
-    assert statuses(world, *sides, dearer) == ["in doubt", "in doubt", "waiting", "waiting"]
-
-
-def test_a_side_is_refused_if_it_has_too_many_former_keys_to_search(monkeypatch):
-    world = registered_after("a>desk 6 shares, desk>a 600", "b")
-    monkeypatch.setattr(former_firms, "MAX_PASSED", 1)
-    assert verdict(world, sale()) == "not_permitted"
-    assert verdict(world, sale(trade_day=TODAY + 4, settle_day=TODAY + 4)) == "ok"
-
-
-FREE = "a>desk 6 shares"
-
-
-@pytest.fixture(params=[False, True], ids=["unregistered", "registered"])
-def received(request):
-    """A market in which the account ``desk`` has received a venue's free delivery, which the pass cannot reach."""
-    world = market()
-    open_desk(world)
-    send(world, report(FREE))
-    run(world, at(TODAY, 15))
-    if request.param:
-        send(world, registration("b"))
-        wait(world)
-    return world
-
-
-def test_a_repeated_report_is_rejected_after_a_registration(received):
-    send(received, repeat := report(FREE, number=1))
-    assert (status(received, repeat), bought(received, "desk")) == ("rejected", [6])
-
-
-@pytest.mark.parametrize(
-    ("reference", "place"), [("T", {}), ("T", {"otc": True}), ("T", {"venue": SSE}), ("", {"venue": SSE})]
-)
-def test_late_sides_are_linked_after_a_registration(received, reference, place):
-    sides = side("a", "desk", FREE, reference, **place), side("desk", "a", FREE, reference, **place)
-    send(received, *sides)
-    assert (statuses(received, *sides), bought(received, "desk")) == (["linked"] * 2, [6])

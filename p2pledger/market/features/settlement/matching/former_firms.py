@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import islice, product
+from typing import Final, NamedTuple
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import KeyedAccount, former_firm_key, former_firms_prefix, holder_of
@@ -40,31 +41,58 @@ from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 
+MAX_MOVED: Final = 256
+"""The limit on the listings that an instruction reads at once."""
 
-def move_former_listings(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> None:
-    """List the trades with an instruction's reference or terms under its present firms, if they have former ones."""
+
+class _FormerListing(NamedTuple):
+    row_key: bytes
+    listing: KeyedInstruction
+    firms: tuple[bytes, ...]
+    """The former firms, in ascending order."""
+    present_key: bytes
+
+
+def move_former_listings(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> bool:
+    """List the trades with an instruction's reference or terms under its present firms, if they have former ones.
+
+    Return False if some are left, for which it must wait. Refuse with ``not_permitted`` if waiting would not help.
+    """
     if not books.has_rows(KeyedAccount, former_firms_prefix()):
-        return
+        return True
+    found = list(islice(_former_listings(books, block, record, key), MAX_MOVED + 1))
+    has_moved = [_move(books, block, each) for each in found[:MAX_MOVED]]
+    if len(found) > MAX_MOVED and not any(has_moved):
+        raise Refused(Reason.NOT_PERMITTED, "too many equal trades precede an account's registration")
+    return len(found) <= MAX_MOVED
+
+
+def _former_listings(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> Iterator[_FormerListing]:
     for firms in _former_firms(books, block, record, key):
         principal = principal_legs(comparison_legs(books, record.row, record.legs))
-        former, present = (figures_of(books, key, record.row.settle_day, principal, 0, each) for each in (firms, ()))
-        is_reversed = firms[0] > firms[1]
-        _move(books, block, former.group, present.group, is_reversed=is_reversed)
-        if key.reference:
-            _move(books, block, key._replace(firms=tuple(sorted(firms))).stem, key.stem, is_reversed=is_reversed)
+        groups = [figures_of(books, key, record.row.settle_day, principal, 0, each).group for each in (firms, ())]
+        former_key = key._replace(firms=tuple(sorted(firms)))
+        prefixes = [groups, [former_key.stem, key.stem]] if key.reference else [groups]
+        for (former, present), class_ in product(prefixes, (*UNBOOKED, REPORTED)):
+            prefix = KeyedInstruction.prefix(former + bytes((class_,)))
+            present_class = BOTH_FIRMS - class_ if firms != former_key.firms and class_ < BOTH_FIRMS else class_
+            for row_key, listing in books.rows(KeyedInstruction, prefix):
+                present_key = KeyedInstruction.key(present + bytes((present_class,)), row_key[len(prefix) : 70])
+                yield _FormerListing(row_key, listing, former_key.firms, present_key)
 
 
 def _former_firms(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> Iterator[tuple[bytes, ...]]:
     """Yield the pairs of firms that may have stood in the places of a key's two."""
     choices = []
+    is_within_firm = len({holder_of(books, firm) for firm in key.firms}) == 1
     for bit, firm in enumerate(key.firms, 1):
         party, named = holder_of(books, firm), trading_accounts(books, key, record.legs, bit)
         rows = books.rows(KeyedAccount, former_firms_prefix(party), former_firm_key(party, key.trade_day, b""))
         accounts = [row_key[45:77] for row_key, _ in islice(rows, MAX_PASSED)]
         if accounts:
             add_search_work(block, len(accounts) * SEARCH_STEP_WORK)
-        # A side's main account may stand for any of its firm. A list that is cut short is refused below.
-        keeps_all = (party in named and record.row.origin is Origin.PARTY) or len(accounts) == MAX_PASSED
+        stands_for_any = party in named and record.row.origin is Origin.PARTY and not is_within_firm
+        keeps_all = stands_for_any or len(accounts) == MAX_PASSED  # A list that is cut short is refused below.
         choices.append([party, *(each for each in accounts if keeps_all or each in named)])
     if len(choices[0]) * len(choices[1]) > MAX_PASSED:
         raise Refused(Reason.NOT_PERMITTED, "its firms have registered too many accounts since its trade date")
@@ -74,27 +102,28 @@ def _former_firms(books: Books, block: BlockContext, record: TradeRecord, key: T
             yield firms
 
 
-def _move(books: Books, block: BlockContext, former: bytes, present: bytes, *, is_reversed: bool) -> None:
-    """Move the trades' listings from one key prefix to another, whose firms may be in the other order."""
-    for class_ in (*UNBOOKED, REPORTED):
-        prefix = KeyedInstruction.prefix(former + bytes((class_,)))
-        present_class = BOTH_FIRMS - class_ if is_reversed and class_ < BOTH_FIRMS else class_
-        while found := next(iter(books.rows(KeyedInstruction, prefix)), None):
-            row_key, listing = found
-            add_search_work(block, SEARCH_STEP_WORK)
-            books.put(KeyedInstruction, row_key, None)
-            trade = TradeId(row_key[38:70])
-            if (row := books.row(InstructionRow, trade)) is None:
-                moved = KeyedInstruction.key(present + bytes((present_class,)), row_key[len(prefix) : 70])
-                books.put(KeyedInstruction, moved, listing)
-            elif is_live(books, trade, row):
-                _list_again(books, trade, row, listing.legs)
+def _move(books: Books, block: BlockContext, found: _FormerListing) -> bool:
+    """List a trade under its present key. Return whether its former listing has gone.
+
+    Within one firm, each account stands for itself. A former key is then also a present one, and a retired trade may
+    belong to any of the firm's accounts. So those listings stay.
+    """
+    add_search_work(block, SEARCH_STEP_WORK)
+    trade = TradeId(found.row_key[38:70])
+    if (row := books.row(InstructionRow, trade)) is None:
+        books.put(KeyedInstruction, found.present_key, found.listing)
+        if len({holder_of(books, firm) for firm in found.firms}) == 1:
+            return False
+    elif (key := subject_of(books, trade, row)) is None or key.firms == found.firms:
+        return False
+    elif is_live(books, trade, row):
+        _list_again(books, key, trade, row, found.listing.legs)
+    books.put(KeyedInstruction, found.row_key, None)
+    return True
 
 
-def _list_again(books: Books, trade: TradeId, row: InstructionRow, legs: Sequence[LegRow]) -> None:
+def _list_again(books: Books, key: TradeKey, trade: TradeId, row: InstructionRow, legs: Sequence[LegRow]) -> None:
     """List a trade by its present bookings. The pass may have listed it already, and firms may have booked it since."""
-    if (key := subject_of(books, trade, row)) is None:
-        return
     if key.reference and find_listing(books, key, trade) is None:
         list_trade(books, key, trade, row, legs)
         list_report(books, key, trade, row, legs)

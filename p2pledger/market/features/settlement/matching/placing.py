@@ -105,10 +105,9 @@ def place_instruction(
     if key is None:
         _pair_or_wait(books, block, side, last, answers)
         return
-    if is_being_rekeyed(books, key):
+    if is_being_rekeyed(books, key) or not move_former_listings(books, block, side, key):
         wait_for_registration(books, block, side)
         return
-    move_former_listings(books, block, side, key)
     answers_trade = bool(answers) and require_instruction(books, answers).matched is Matched.MATCHED
     decision = decide_side(books, block, side, key, answers if answers_trade else b"")
     if decision.answer is not Answer.NEW:

@@ -138,10 +138,9 @@ def place_report(
     if (key := subject_of(books, identifier, row)) is None:  # No side can state it.
         accept_report(books, block, identifier, row)
         return
-    if is_being_rekeyed(books, key):
+    if is_being_rekeyed(books, key) or not move_former_listings(books, block, report, key):
         wait_for_registration(books, block, report)
         return
-    move_former_listings(books, block, report, key)
 
     named = sides_with(books, block, key, SIDE) if key.reference else []
     among_reports = Decision(Answer.NEW)

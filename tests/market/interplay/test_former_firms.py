@@ -1,0 +1,178 @@
+"""An account's trades from before its registration settle once (docs/reference/protocol/sides.md)."""
+
+from copy import copy
+
+import pytest
+
+from p2pledger.market.features.settlement.matching import former_firms
+from p2pledger.primitives.market.instructions import AuthoriseVenue
+from tests.market.days.market import UNITS
+from tests.market.features.settlement.fails import run
+from tests.market.features.settlement.written_trades import (
+    ACCOUNTS,
+    SSE,
+    answer,
+    market,
+    open_desk,
+    registration,
+    report,
+    retire,
+    sale,
+    send,
+    side,
+    status,
+    statuses,
+    verdict,
+    wait,
+)
+from tests.market.market_world import SHARE
+from tests.market.trading import TODAY, at
+
+FREE = "a>desk 6 shares"
+
+pytestmark = pytest.mark.slow
+
+
+def bought(world, name):
+    """Return the change of a holding by the end of the next business day."""
+    world.pass_days(3)
+    return world.books.holding(SHARE, ACCOUNTS[name]).total - UNITS
+
+
+def with_desk():
+    world = market()
+    open_desk(world)
+    world.do(AuthoriseVenue(ACCOUNTS["desk"], SSE, True), "a", "desk")
+    return world
+
+
+def register(world):
+    send(world, registration("b"))
+    wait(world)
+
+
+@pytest.mark.parametrize("firm", "ab")
+@pytest.mark.parametrize("history", ["open", "settled", "retired"])
+@pytest.mark.parametrize("other", ["a", "b", "b/1"])
+@pytest.mark.parametrize(
+    "text", ["{0}>desk 6 shares", "{0}>desk 6 shares, desk>{0} 600", "desk>{0} 6 shares, {0}>desk 600"]
+)
+def test_no_late_instruction_repeats_a_trade(text, other, history, firm):
+    before, text = with_desk(), text.format(other)
+    send(before, fill := report(text))
+    if history == "settled":
+        run(before, at(TODAY, 15))
+    if history == "retired":
+        retire(before, fill)
+    send(before, registration(firm))
+    wait(before)
+    terms = ("", {}), ("T", {}), ("T", {"otc": True}), ("", {"venue": SSE})
+    sides = [
+        (side(other, "desk", text, name, **place), side("desk", other, text, name, **place)) for name, place in terms
+    ]
+    for late in [report(text, number=1)], *sides:
+        world = copy(before)
+        for each in late:
+            verdict(world, each)
+        assert abs(bought(world, "desk")) == 6, late
+
+
+def registered_after(text, firm):
+    """Return a market in which the account ``desk`` was registered after its venue's trade had retired."""
+    world = with_desk()
+    send(world, fill := report(text))
+    retire(world, fill)
+    send(world, registration(firm))
+    wait(world)
+    return world
+
+
+@pytest.mark.parametrize(("other", "firm"), [("a", "b"), ("b", "a")])
+@pytest.mark.parametrize("text", ["{0}>{1} 6 shares, {1}>{0} 600", "{1}>{0} 6 shares, {0}>{1} 600"])
+def test_a_side_in_the_main_account_may_repeat_a_trade_from_before_the_registration(text, other, firm):
+    world, stated = registered_after(text.format(other, "desk"), firm), text.format(other, firm)
+    sides = side(other, firm, stated), side(firm, other, stated), side(firm, other, stated, own="OTC", otc=True)
+    send(world, *sides, dearer := side(firm, other, stated.replace("600", "601"), own="DEARER"))
+    assert statuses(world, *sides, dearer) == ["in doubt", "in doubt", "waiting", "waiting"]
+
+
+def test_a_side_is_refused_if_it_has_too_many_former_keys_to_search(monkeypatch):
+    world = registered_after("a>desk 6 shares, desk>a 600", "b")
+    monkeypatch.setattr(former_firms, "MAX_PASSED", 1)
+    assert verdict(world, sale()) == "not_permitted"
+    assert verdict(world, sale(trade_day=TODAY + 4, settle_day=TODAY + 4)) == "ok"
+
+
+@pytest.fixture(params=[False, True], ids=["unregistered", "registered"])
+def received(request):
+    """A market in which the account ``desk`` has received a venue's free delivery, which the pass cannot reach."""
+    world = market()
+    open_desk(world)
+    send(world, report(FREE))
+    run(world, at(TODAY, 15))
+    if request.param:
+        send(world, registration("b"))
+        wait(world)
+    return world
+
+
+def test_a_repeated_report_is_rejected_after_a_registration(received):
+    send(received, repeat := report(FREE, number=1))
+    assert (status(received, repeat), bought(received, "desk")) == ("rejected", 6)
+
+
+@pytest.mark.parametrize(
+    ("reference", "place"), [("T", {}), ("T", {"otc": True}), ("T", {"venue": SSE}), ("", {"venue": SSE})]
+)
+def test_late_sides_are_linked_after_a_registration(received, reference, place):
+    sides = side("a", "desk", FREE, reference, **place), side("desk", "a", FREE, reference, **place)
+    send(received, *sides)
+    assert (statuses(received, *sides), bought(received, "desk")) == (["linked"] * 2, 6)
+
+
+def test_a_customer_can_trade_with_an_account_that_has_traded_with_its_firm():
+    world = with_desk()
+    send(world, report("b>desk 6 shares, desk>b 600"))
+    register(world)
+    assert answer(world, report("b/1>desk 6 shares, desk>b/1 700", "U")) == ("ok", "")
+
+
+def test_such_a_report_during_the_registration_does_not_halt_the_network():
+    world = with_desk()
+    send(world, report("b>desk 6 shares, desk>b 600"))
+    send(world, registration("b"), fill := report("b/1>desk 6 shares, desk>b/1 700", "U"))
+    wait(world)
+    assert status(world, fill) == "matched"
+
+
+@pytest.mark.parametrize("has_other_trade", [False, True])
+def test_another_customers_trade_does_not_take_a_retired_listing(has_other_trade):
+    world, text = with_desk(), "b/1>desk 6 shares, desk>b/1 600"
+    send(world, fill := report(text))
+    retire(world, fill)
+    register(world)
+    if has_other_trade:
+        send(world, side("b/2", "desk", "b/2>desk 6 shares, desk>b/2 700", own="X"))
+    for late in side("b/1", "desk", text), side("desk", "b/1", text):
+        verdict(world, late)
+    assert bought(world, "b/1") == -6
+
+
+def test_a_report_waits_until_many_earlier_listings_have_moved(monkeypatch):
+    monkeypatch.setattr(former_firms, "MAX_MOVED", 2)
+    world = with_desk()
+    send(world, *(report(FREE, f"T{number}") for number in range(7)))
+    run(world, at(TODAY, 15))
+    register(world)
+    send(world, new := report(FREE, "NEW"), repeat := report(FREE, "T6", number=1))
+    assert status(world, new) == "waiting"
+    wait(world)
+    assert (statuses(world, new, repeat), bought(world, "desk")) == (["matched", "rejected"], 48)
+
+
+def test_a_report_is_refused_if_too_many_listings_cannot_move(monkeypatch):
+    monkeypatch.setattr(former_firms, "MAX_MOVED", 2)
+    world = with_desk()
+    send(world, *(report("b>desk 6 shares", f"T{number}") for number in range(3)))
+    register(world)
+    assert verdict(world, report("b/1>desk 6 shares", "NEW")) == "not_permitted"
