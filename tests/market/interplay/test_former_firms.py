@@ -12,6 +12,7 @@ from tests.market.features.settlement.written_trades import (
     ACCOUNTS,
     SSE,
     answer,
+    cancellations,
     market,
     open_desk,
     registration,
@@ -176,3 +177,52 @@ def test_a_report_is_refused_if_too_many_listings_cannot_move(monkeypatch):
     send(world, *(report("b>desk 6 shares", f"T{number}") for number in range(3)))
     register(world)
     assert verdict(world, report("b/1>desk 6 shares", "NEW")) == "not_permitted"
+
+
+PAID = "a>desk 6 shares, desk>a 600"
+REGISTERED = pytest.mark.parametrize("is_registered", [False, True], ids=["unregistered", "registered"])
+
+
+@REGISTERED
+def test_a_late_report_does_not_repeat_a_retired_pair(is_registered):
+    world = with_desk()
+    send(world, *(sides := (side("a", "desk", PAID, "T"), side("desk", "a", PAID, "T"))))
+    retire(world, *sides)
+    if is_registered:
+        register(world)
+    send(world, late := report(PAID, "T", settle_day=TODAY + 2))
+    assert (status(world, late), bought(world, "desk")) == ("in doubt", 6)
+
+
+@REGISTERED
+def test_a_late_report_does_not_repeat_a_retired_report(is_registered):
+    world = with_desk()
+    send(world, first := report(PAID))
+    retire(world, first)
+    if is_registered:
+        register(world)
+    send(world, late := report(PAID, "T", settle_day=TODAY + 2))
+    assert (status(world, late), bought(world, "desk")) == ("in doubt", 6)
+
+
+@REGISTERED
+def test_a_cancelled_trade_frees_its_reference(is_registered):
+    world = with_desk()
+    send(world, first := report(PAID))
+    if is_registered:
+        register(world)
+    send(world, cancellations(first.id, "sse", "a", "desk"))
+    assert status(world, first) == "cancelled"
+    retire(world, first)
+    sides = [side(x, y, PAID, "T", settle_day=TODAY + 2) for x, y in (("a", "desk"), ("desk", "a"))]
+    assert [verdict(world, each) for each in sides] == ["ok", "ok"]
+    assert bought(world, "desk") == 6
+
+
+def test_a_report_that_has_waited_for_the_pass_is_decided():
+    world = with_desk()
+    send(world, *(report("b>desk 1 shares", f"T{number}") for number in range(257)))
+    send(world, registration("b"), late := report("b/1>desk 1 shares", "NEW"))
+    world.witnessed = world.checked = False
+    world.pass_days(0.3)
+    assert status(world, late) == "rejected"

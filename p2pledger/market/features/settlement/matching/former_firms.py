@@ -24,6 +24,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     BOTH_FIRMS,
     MAX_PASSED,
     REPORTED,
+    SIDE,
     UNBOOKED,
     KeyedInstruction,
     TradeKey,
@@ -43,11 +44,13 @@ from p2pledger.primitives.reasons import Reason
 
 MAX_MOVED: Final = 256
 """The limit on the listings that an instruction reads at once."""
+TOO_MANY_FORMER_KEYS: Final = "too many accounts or equal trades precede a registration"
 
 
 class _FormerListing(NamedTuple):
     row_key: bytes
     listing: KeyedInstruction
+    class_: int
     firms: tuple[bytes, ...]
     """The former firms, in ascending order."""
     present_key: bytes
@@ -63,7 +66,7 @@ def move_former_listings(books: Books, block: BlockContext, record: TradeRecord,
     found = list(islice(_former_listings(books, block, record, key), MAX_MOVED + 1))
     has_moved = [_move(books, block, each) for each in found[:MAX_MOVED]]
     if len(found) > MAX_MOVED and not any(has_moved):
-        raise Refused(Reason.NOT_PERMITTED, "too many equal trades precede an account's registration")
+        raise Refused(Reason.NOT_PERMITTED, TOO_MANY_FORMER_KEYS)
     return len(found) <= MAX_MOVED
 
 
@@ -73,12 +76,12 @@ def _former_listings(books: Books, block: BlockContext, record: TradeRecord, key
         groups = [figures_of(books, key, record.row.settle_day, principal, 0, each).group for each in (firms, ())]
         former_key = key._replace(firms=tuple(sorted(firms)))
         prefixes = [groups, [former_key.stem, key.stem]] if key.reference else [groups]
-        for (former, present), class_ in product(prefixes, (*UNBOOKED, REPORTED)):
+        for (former, present), class_ in product(prefixes, (SIDE, *UNBOOKED, REPORTED)):
             prefix = KeyedInstruction.prefix(former + bytes((class_,)))
-            present_class = BOTH_FIRMS - class_ if firms != former_key.firms and class_ < BOTH_FIRMS else class_
+            present_class = BOTH_FIRMS - class_ if firms != former_key.firms and class_ in (1, 2) else class_
             for row_key, listing in books.rows(KeyedInstruction, prefix):
                 present_key = KeyedInstruction.key(present + bytes((present_class,)), row_key[len(prefix) : 70])
-                yield _FormerListing(row_key, listing, former_key.firms, present_key)
+                yield _FormerListing(row_key, listing, class_, former_key.firms, present_key)
 
 
 def _former_firms(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> Iterator[tuple[bytes, ...]]:
@@ -95,7 +98,7 @@ def _former_firms(books: Books, block: BlockContext, record: TradeRecord, key: T
         keeps_all = stands_for_any or len(accounts) == MAX_PASSED  # A list that is cut short is refused below.
         choices.append([party, *(each for each in accounts if keeps_all or each in named)])
     if len(choices[0]) * len(choices[1]) > MAX_PASSED:
-        raise Refused(Reason.NOT_PERMITTED, "its firms have registered too many accounts since its trade date")
+        raise Refused(Reason.NOT_PERMITTED, TOO_MANY_FORMER_KEYS)
     for firms in product(*choices):
         if firms != key.firms and firms[0] != firms[1] and any(len(each) > 1 for each in choices):
             add_search_work(block, SEARCH_STEP_WORK)
@@ -116,7 +119,7 @@ def _move(books: Books, block: BlockContext, found: _FormerListing) -> bool:
             return False
     elif (key := subject_of(books, trade, row)) is None or key.firms == found.firms:
         return False
-    elif is_live(books, trade, row):
+    elif found.class_ != SIDE and is_live(books, trade, row):  # The pass has listed every side that exists.
         _list_again(books, key, trade, row, found.listing.legs)
     books.put(KeyedInstruction, found.row_key, None)
     return True

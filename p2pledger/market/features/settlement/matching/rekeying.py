@@ -13,6 +13,7 @@ waits for it.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from heapq import merge
 from itertools import groupby, islice
 from typing import Final
@@ -66,6 +67,7 @@ lazy from p2pledger.market.features.settlement.lifecycle.holds import holders_of
 lazy from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
 lazy from p2pledger.market.features.settlement.matching.block_bookings import pass_bookings
 lazy from p2pledger.market.features.settlement.matching.decision import decide_side, sides_awaiting
+lazy from p2pledger.market.features.settlement.matching.former_firms import TOO_MANY_FORMER_KEYS, move_former_listings
 lazy from p2pledger.market.features.settlement.matching.linking import conflicting_trade, sides_with
 lazy from p2pledger.market.features.settlement.matching.placing import (
     offer_trade,
@@ -156,6 +158,9 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
         _relist_by_terms(books, block, subject, identifier, row, listing[1].legs if listing else whole)
         for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:
             offer_trade(books, block, side, identifier)
+        if row.is_open:  # After a cancellation, its former listings would pass for a settled trade's.
+            with suppress(Refused):
+                move_former_listings(books, block, record_of(books, identifier, row), subject)
     if key and only_lists:
         for side in sides_with(books, block, key, SIDE):  # They may name only the firm.
             if books.row(InstructionRow, side):
@@ -254,7 +259,8 @@ def place_again(books: Books, block: BlockContext, reference: bytes) -> int:
     if row is None or not row.is_unmatched or not (row.is_side or row.origin is Origin.VENUE):
         return 1
     refusal = _place_waiting(books, block, identifier, row)
-    if refusal and refusal.reason in _FINAL and row.origin is Origin.VENUE and not row.conflict:
+    is_final = refusal and (refusal.reason in _FINAL or refusal.rule == TOO_MANY_FORMER_KEYS)
+    if refusal and is_final and row.origin is Origin.VENUE and not row.conflict:
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, refusal.rule)
     elif refusal:
         retry_later(books, block, record_of(books, identifier, row))
