@@ -642,7 +642,8 @@ def _is_reported_by(state, number, terms, with_accounts):
 def _is_awaited(state, number):
     """Return whether both firms have a further side for a report, so that it cannot be a pair's."""
     report = state.trades[number]
-    firms = {side.id.firm for side in state.sides if _is_unmatched(side) and _names(side, report)}
+    naming = (side for side in state.sides if _is_unmatched(side) and _names(side, report))
+    firms = {side.id.firm for side in naming if _is_near(side, report.terms)}
     return firms == set(report.terms.firms)
 
 

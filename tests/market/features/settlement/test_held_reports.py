@@ -7,6 +7,7 @@ from tests.market.features.settlement.fails import run
 from tests.market.features.settlement.written_trades import (
     ACCOUNTS,
     SALE,
+    SSE,
     affirmation,
     cancellations,
     market,
@@ -56,6 +57,14 @@ def test_the_first_of_two_identical_fills_may_be_the_separate_one(rules_version,
     send(world, *pair(), other := report(SALE, "U"), report())
     send(world, affirmation(other, "b", separate=True))
     assert bought(world, "b") == [expected]
+
+
+@pytest.mark.parametrize(("rules_version", "expected"), [(10, "in doubt"), (9, "matched")])
+@pytest.mark.parametrize("other", [priced(100, 1), priced(601)], ids=["quantity", "price"])
+def test_sides_of_another_fill_of_the_same_order_let_no_repeat_pass(other, rules_version, expected):
+    world = market(rules_version)
+    send(world, *pair(), *pair(other, "T", own="2", venue=SSE), repeat := report())
+    assert status(world, repeat) == expected
 
 
 def test_a_trade_in_a_customers_account_may_be_reported_in_the_main_one():

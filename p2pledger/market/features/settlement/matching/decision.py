@@ -370,7 +370,7 @@ def decide_report(
             if has_same_principal(books, key, report, trade, agreed):
                 return Decision(Answer.COUNTERPART, trade.id)
             doubted = doubted or trade.id
-        elif trade.row.matched is Matched.UNMATCHED:
+        elif trade.row.matched is Matched.UNMATCHED and _may_await(books, block, key, trade, report):
             waiting_firms |= key.bit_of(books, trade.sender)
 
     if equal:
@@ -386,6 +386,14 @@ def decide_report(
     if doubted:
         return Decision(Answer.CONFLICT, doubted, is_in_doubt=True)
     return Decision(Answer.NEW)
+
+
+def _may_await(books: Books, block: BlockContext, key: TradeKey, side: TradeRecord, report: TradeRecord) -> bool:
+    """Return whether a side that names a report has its figures. It may otherwise be another fill of that order."""
+    if not block.has(Gate.EXACT_LINKS):
+        return True
+    stated, reported = (terms_key(books, key, each.row, each.legs) for each in (side, report))
+    return stated.group == reported.group and abs(stated.cash - reported.cash) <= stated.tolerance
 
 
 def _has_other_venue(books: Books, report: TradeRecord, other: TradeRecord) -> bool:
