@@ -141,7 +141,7 @@ def deal(ledger: Ledger) -> str:
 
 CLEARING = (
     (
-        "market calendar set --by CSDC --name XNET --zone UTC --weekend sun --opening-time 00:00 --cut-off-time 24:00 "
+        "market calendar set --by CSDC --name XNET --zone UTC --weekend= --opening-time 00:00 --cut-off-time 24:00 "
         "--settlement-time 16:00 --late move"
     ),
     f"netting set --by CSDC --market XNET --mode both --money {CASH}",
