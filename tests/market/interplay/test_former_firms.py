@@ -11,6 +11,7 @@ from tests.market.features.settlement.fails import run
 from tests.market.features.settlement.written_trades import (
     ACCOUNTS,
     SSE,
+    affirmation,
     answer,
     cancellations,
     market,
@@ -226,3 +227,70 @@ def test_a_report_that_has_waited_for_the_pass_is_decided():
     world.witnessed = world.checked = False
     world.pass_days(0.3)
     assert status(world, late) == "rejected"
+
+
+def affirmed(world):
+    send(world, first := side("a", "desk", PAID, "T", own="1"))
+    send(world, affirmation(first, "desk"))
+    assert status(world, first) == "matched"
+    return first
+
+
+@REGISTERED
+def test_affirmed_trade_puts_no_equal_side_in_doubt(is_registered):
+    world = with_desk()
+    affirmed(world)
+    if is_registered:
+        register(world)
+    send(world, *(sides := (side("a", "desk", PAID, "U", own="2"), side("desk", "a", PAID, "U", own="2"))))
+    assert statuses(world, *sides) == ["matched"] * 2
+
+
+@REGISTERED
+def test_cancelled_affirmed_trade_holds_back_no_report(is_registered):
+    world = with_desk()
+    first = affirmed(world)
+    if is_registered:
+        register(world)
+    send(world, cancellations(first.id, "a", "desk"))
+    assert status(world, first) == "cancelled"
+    send(world, fill := report(PAID, "U"))
+    assert status(world, fill) == "matched"
+
+
+@REGISTERED
+def test_affirmed_trade_still_holds_back_and_links(is_registered):
+    world = with_desk()
+    first = affirmed(world)
+    if is_registered:
+        register(world)
+    send(world, other := report(PAID, "U"))
+    assert status(world, other) == "in doubt"
+    send(world, own := report(PAID, "T"), late := side("desk", "a", PAID, "T"))
+    wait(world)
+    assert (statuses(world, own, late, other), bought(world, "desk")) == (["linked", "linked", "matched"], 12)
+
+
+@REGISTERED
+@pytest.mark.parametrize("kind", ["waiting", "rejected", "lapsed", "pair", "in the pass", "pair in the pass"])
+def test_cancelled_side_frees_its_reference(is_registered, kind):
+    world = with_desk()
+    if kind == "lapsed":
+        send(world, fill := report(PAID.replace("600", "900")))
+    send(world, first := side("a", "desk", PAID, "T"))
+    if "pair" in kind:
+        send(world, side("desk", "a", PAID, "T"))
+    if kind == "lapsed":
+        send(world, cancellations(fill.id, "sse", "a", "desk"))
+    if kind == "rejected":
+        send(world, cancellations(first.id, "desk"))
+    cancel = cancellations(first.id, "a", *["desk"] * ("pair" in kind))
+    if is_registered and "pass" in kind:
+        send(world, registration("b"), cancel)
+    else:
+        if is_registered:
+            register(world)
+        send(world, cancel)
+    retire(world, first)
+    send(world, late := report(PAID, "T", settle_day=TODAY + 2))
+    assert status(world, late) == "matched"

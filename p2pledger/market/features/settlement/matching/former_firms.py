@@ -9,7 +9,7 @@ The core declines an instruction whose firms have such an account (``native/mark
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from itertools import islice, product
 from typing import Final, NamedTuple
 
@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import KeyedAccount, former_firm_key, former_firms_prefix, holder_of
 from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
-from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.record import TradeRecord
 from p2pledger.market.features.settlement.trade.trade_keys import (
@@ -51,6 +51,7 @@ class _FormerListing(NamedTuple):
     row_key: bytes
     listing: KeyedInstruction
     class_: int
+    is_by_terms: bool
     firms: tuple[bytes, ...]
     """The former firms, in ascending order."""
     present_key: bytes
@@ -81,7 +82,7 @@ def _former_listings(books: Books, block: BlockContext, record: TradeRecord, key
             present_class = BOTH_FIRMS - class_ if firms != former_key.firms and class_ in (1, 2) else class_
             for row_key, listing in books.rows(KeyedInstruction, prefix):
                 present_key = KeyedInstruction.key(present + bytes((present_class,)), row_key[len(prefix) : 70])
-                yield _FormerListing(row_key, listing, class_, former_key.firms, present_key)
+                yield _FormerListing(row_key, listing, class_, former == groups[0], former_key.firms, present_key)
 
 
 def _former_firms(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> Iterator[tuple[bytes, ...]]:
@@ -119,15 +120,17 @@ def _move(books: Books, block: BlockContext, found: _FormerListing) -> bool:
             return False
     elif (key := subject_of(books, trade, row)) is None or key.firms == found.firms:
         return False
-    elif found.class_ != SIDE and is_live(books, trade, row):  # The pass has listed every side that exists.
-        _list_again(books, key, trade, row, found.listing.legs)
+    elif found.class_ != SIDE and is_live(books, trade, row):  # The pass lists waiting and matched sides.
+        _list_again(books, key, trade, row, found)
     books.put(KeyedInstruction, found.row_key, None)
     return True
 
 
-def _list_again(books: Books, key: TradeKey, trade: TradeId, row: InstructionRow, legs: Sequence[LegRow]) -> None:
+def _list_again(books: Books, key: TradeKey, trade: TradeId, row: InstructionRow, found: _FormerListing) -> None:
     """List a trade by its present bookings. The pass may have listed it already, and firms may have booked it since."""
+    legs = found.listing.legs
     if key.reference and find_listing(books, key, trade) is None:
         list_trade(books, key, trade, row, legs)
         list_report(books, key, trade, row, legs)
-    list_by_terms(books, key, trade, row, legs, is_reported=True)
+    if found.is_by_terms:
+        list_by_terms(books, key, trade, row, legs, is_reported=True)

@@ -146,6 +146,9 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
         _place_waiting(books, block, identifier, row)
         return row.leg_count
     if not is_live(books, identifier, row):
+        if block.has(Gate.EXACT_LINKS) and row.is_side and (key := key_of(books, identifier, row)):
+            with suppress(Refused):  # Once it has retired, its former listing would pass for a settled pair's.
+                move_former_listings(books, block, record_of(books, identifier, row), key)
         return 1
     has_parts = block.has(Gate.EXACT_LINKS) and (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts
     whole = legs_before_parts(books, block, identifier, row) if has_parts else []
