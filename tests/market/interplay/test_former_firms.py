@@ -261,7 +261,7 @@ def test_cancelled_affirmed_trade_holds_back_no_report(is_registered):
 @REGISTERED
 def test_affirmed_trade_still_holds_back_and_links(is_registered):
     world = with_desk()
-    first = affirmed(world)
+    affirmed(world)
     if is_registered:
         register(world)
     send(world, other := report(PAID, "U"))
