@@ -414,8 +414,8 @@ def _trade_to_hold_back(
     trade that differs least from the report is chosen, so that the firms are asked about the likeliest one.
     """
     if not block.has(Gate.EXACT_LINKS):  # A trade holds back only one report with its figures.
-        for count, trade in enumerate(trades):
-            if count == MAX_CANDIDATES or not any(row.has_same_figures for row in held_reports(books, trade).values()):
+        for trade in trades:
+            if not any(row.has_same_figures for row in held_reports(books, trade).values()):
                 return TradeId(trade)
         return _NO_TRADE
     differing: dict[bytes, _Mismatch] = {}

@@ -98,10 +98,13 @@ def _former_firms(books: Books, block: BlockContext, record: TradeRecord, key: T
         stands_for_any = party in named and record.row.origin is Origin.PARTY and not is_within_firm
         keeps_all = stands_for_any or len(accounts) == MAX_PASSED  # A list that is cut short is refused below.
         choices.append([party, *(each for each in accounts if keeps_all or each in named)])
-    if len(choices[0]) * len(choices[1]) > MAX_PASSED:
+    combinations = len(choices[0]) * len(choices[1])
+    if combinations > MAX_PASSED:
         raise Refused(Reason.NOT_PERMITTED, TOO_MANY_FORMER_KEYS)
+    if combinations == 1:  # It names no former account.
+        return
     for firms in product(*choices):
-        if firms != key.firms and firms[0] != firms[1] and any(len(each) > 1 for each in choices):
+        if firms != key.firms and firms[0] != firms[1]:
             add_search_work(block, SEARCH_STEP_WORK)
             yield firms
 
