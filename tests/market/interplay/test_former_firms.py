@@ -14,6 +14,7 @@ from tests.market.features.settlement.written_trades import (
     affirmation,
     answer,
     cancellations,
+    hold,
     market,
     open_desk,
     registration,
@@ -294,3 +295,17 @@ def test_cancelled_side_frees_its_reference(is_registered, kind):
     retire(world, first)
     send(world, late := report(PAID, "T", settle_day=TODAY + 2))
     assert status(world, late) == "matched"
+
+
+@REGISTERED
+@pytest.mark.parametrize("kind", ["conflicting", "rejected"])
+@pytest.mark.parametrize("sender", ["a", "desk"])
+def test_a_later_report_finds_a_held_side_that_the_pass_does_not_place(is_registered, kind, sender):
+    world, other = with_desk(), "desk" if sender == "a" else "a"
+    send(world, held := side(sender, other, PAID, "T"), hold(held, sender))
+    send(world, report("a>desk 1 shares, desk>a 100") if kind == "conflicting" else cancellations(held.id, other))
+    if is_registered:
+        register(world)
+    send(world, fill := report(PAID))
+    assert statuses(world, held, fill) == ["linked", "matched"]
+    assert bought(world, "desk") == (kind == "conflicting")

@@ -17,6 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import KeyedAccount, former_firm_key, former_firms_prefix, holder_of
 from p2pledger.market.features.settlement.legs.charges import principal_legs
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
+from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent
 from p2pledger.market.features.settlement.rows import InstructionRow, TradeId
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.record import TradeRecord
@@ -33,6 +34,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     find_listing,
     list_by_terms,
     list_report,
+    list_side,
     list_trade,
     subject_of,
     trading_accounts,
@@ -123,7 +125,10 @@ def _move(books: Books, block: BlockContext, found: _FormerListing) -> bool:
             return False
     elif (key := subject_of(books, trade, row)) is None or key.firms == found.firms:
         return False
-    elif found.class_ != SIDE and is_live(books, trade, row):  # The pass lists waiting and matched sides.
+    elif found.class_ == SIDE:  # The pass lists matched sides, and a cancelled one needs no listing.
+        if row.is_unmatched or can_be_resent(books, trade, row):
+            list_side(books, key, trade)
+    elif is_live(books, trade, row):
         _list_again(books, key, trade, row, found)
     books.put(KeyedInstruction, found.row_key, None)
     return True
