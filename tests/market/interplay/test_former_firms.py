@@ -12,11 +12,13 @@ from tests.market.features.settlement.written_trades import (
     ACCOUNTS,
     SSE,
     affirmation,
+    allocation,
     answer,
     cancellations,
     hold,
     market,
     open_desk,
+    pair,
     registration,
     report,
     retire,
@@ -309,3 +311,91 @@ def test_a_later_report_finds_a_held_side_that_the_pass_does_not_place(is_regist
     send(world, fill := report(PAID))
     assert statuses(world, held, fill) == ["linked", "matched"]
     assert bought(world, "desk") == (kind == "conflicting")
+
+
+@REGISTERED
+@pytest.mark.parametrize("text", [FREE, f"{FREE}, b>a 600 price"])
+@pytest.mark.parametrize(("reference", "expected"), [("T", "linked"), ("", "in doubt")])
+@pytest.mark.parametrize("is_affirmed", [False, True])
+def test_a_report_finds_a_settled_trade_of_the_firms_that_the_pass_cannot_reach(
+    is_registered, text, reference, expected, is_affirmed
+):
+    world, (first, second) = with_desk(), pair(text, reference)
+    send(world, first, affirmation(first, "b") if is_affirmed else second)
+    run(world, at(TODAY, 14) + 60_000)
+    if is_registered:
+        register(world)
+    send(world, fill := report(text))
+    assert (status(world, fill), bought(world, "desk")) == (expected, 6)
+
+
+@REGISTERED
+@pytest.mark.parametrize("reference", ["T", ""])
+@pytest.mark.parametrize("order", [1, -1])
+def test_a_report_finds_a_brokers_pair_for_its_customer_that_now_lies_within_the_firm(is_registered, reference, order):
+    world, text = with_desk(), "b/1>desk 6 shares, desk>b/1 600"
+    send(world, *(side("b", "desk", text, reference), side("desk", "b", text, reference))[::order])
+    if is_registered:
+        register(world)
+    send(world, report(text))
+    assert bought(world, "desk") == 6
+
+
+@REGISTERED
+def test_a_report_that_is_cancelled_during_the_pass_frees_its_reference(is_registered):
+    world = with_desk()
+    send(world, first := report(PAID))
+    send(world, *[registration("b")] * is_registered, cancellations(first.id, "sse", "a", "desk"))
+    retire(world, first)
+    sides = [side(x, y, PAID, "T", settle_day=TODAY + 2) for x, y in (("a", "desk"), ("desk", "a"))]
+    assert [verdict(world, each) for each in sides] == ["ok", "ok"]
+
+
+@REGISTERED
+@pytest.mark.parametrize("text", ["a>b 6 shares", "a>b 6 shares, b>a 600"])
+@pytest.mark.parametrize("history", ["open", "settled"])
+def test_an_allocation_keeps_the_bookings_of_its_block(is_registered, text, history):
+    world, stated = with_desk(), "a>desk 4 shares" + ", desk>a 400" * ("600" in text)
+    send(world, block := report(text, "B"), *pair(text, "B"))
+    send(world, allocation(block.id, desk=4, b1=2))
+    if history == "settled":
+        run(world, at(TODAY, 14) + 60_000)
+    if is_registered:
+        register(world)
+    send(world, held := side("a", "desk", stated, own="NEXT", venue=SSE), hold(held, "a"))
+    assert status(world, held) == "waiting"
+    send(world, report(stated, "NEXT"))
+    assert (status(world, held), bought(world, "desk")) == ("linked", 4)
+
+
+@REGISTERED
+def test_a_later_report_finds_a_rejected_side_that_is_dated_ahead(is_registered):
+    world, dates = with_desk(), {"trade_day": TODAY + 4, "settle_day": TODAY + 4}
+    send(world, held := side("a", "desk", PAID, "T", **dates), hold(held, "a"))
+    send(world, cancellations(held.id, "desk"))
+    if is_registered:
+        register(world)
+    send(world, report(PAID, **dates))
+    assert status(world, held) == "linked"
+
+
+@REGISTERED
+def test_a_doubt_ends_when_the_firms_book_its_trade_by_other_sides(is_registered):
+    world, firms = with_desk(), (("a", "desk"), ("desk", "a"))
+    send(world, report(PAID), *(doubted := [side(*each, PAID, own="1") for each in firms]))
+    if is_registered:
+        register(world)
+    send(world, *(side(*each, PAID, "T", own="2") for each in firms))
+    wait(world)
+    assert statuses(world, *doubted) == ["matched"] * 2
+
+
+@REGISTERED
+def test_a_repeat_of_a_report_in_doubt_is_rejected(is_registered):
+    world = with_desk()
+    send(world, side("a", "desk", PAID), side("desk", "a", PAID), first := report(PAID))
+    wait(world, 3_000)
+    if is_registered:
+        register(world)
+    send(world, repeat := report(PAID, number=1))
+    assert statuses(world, first, repeat) == ["in doubt", "rejected"]

@@ -55,12 +55,12 @@ def pass_bookings(books: Books, block: BlockContext, trade: TradeId, *, ends_dou
         add_search_work(block, len(allocations) * SEARCH_STEP_WORK)
         firms = booking_firms(books, each)
         for allocation in allocations:
-            _note_bookings(books, block, allocation, firms, ends_doubts=ends_doubts)
+            note_bookings(books, block, allocation, firms, ends_doubts=ends_doubts)
         blocks += allocations
     return True
 
 
-def _note_bookings(
+def note_bookings(
     books: Books, block: BlockContext, allocation: TradeId, firms: list[bytes], *, ends_doubts: bool
 ) -> None:
     """List an allocation again, now that these firms have booked its block."""

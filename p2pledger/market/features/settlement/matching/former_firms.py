@@ -16,9 +16,11 @@ from typing import Final, NamedTuple
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.parties import KeyedAccount, former_firm_key, former_firms_prefix, holder_of
 from p2pledger.market.features.settlement.legs.charges import principal_legs
+from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent
-from p2pledger.market.features.settlement.rows import InstructionRow, TradeId
+from p2pledger.market.features.settlement.matching.block_bookings import bits_of, note_bookings
+from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, principal_of
 from p2pledger.market.features.settlement.trade.parts import is_live
 from p2pledger.market.features.settlement.trade.record import TradeRecord
 from p2pledger.market.features.settlement.trade.trade_keys import (
@@ -27,17 +29,19 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     REPORTED,
     SIDE,
     UNBOOKED,
+    UNREPORTED,
     KeyedInstruction,
     TradeKey,
     add_search_work,
     figures_of,
     find_listing,
+    key_of_legs,
     list_by_terms,
     list_report,
-    list_side,
     list_trade,
-    subject_of,
+    reference_of,
     trading_accounts,
+    unbooked_firms,
 )
 from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
@@ -79,7 +83,7 @@ def _former_listings(books: Books, block: BlockContext, record: TradeRecord, key
         groups = [figures_of(books, key, record.row.settle_day, principal, 0, each).group for each in (firms, ())]
         former_key = key._replace(firms=tuple(sorted(firms)))
         prefixes = [groups, [former_key.stem, key.stem]] if key.reference else [groups]
-        for (former, present), class_ in product(prefixes, (SIDE, *UNBOOKED, REPORTED)):
+        for (former, present), class_ in product(prefixes, (SIDE, *UNBOOKED, UNREPORTED, REPORTED)):
             prefix = KeyedInstruction.prefix(former + bytes((class_,)))
             present_class = BOTH_FIRMS - class_ if firms != former_key.firms and class_ in (1, 2) else class_
             for row_key, listing in books.rows(KeyedInstruction, prefix):
@@ -123,22 +127,50 @@ def _move(books: Books, block: BlockContext, found: _FormerListing) -> bool:
         books.put(KeyedInstruction, found.present_key, found.listing)
         if len({holder_of(books, firm) for firm in found.firms}) == 1:
             return False
-    elif (key := subject_of(books, trade, row)) is None or key.firms == found.firms:
+    elif (key := _present_key(books, trade, row)) is None or key.firms == found.firms:
         return False
-    elif found.class_ == SIDE:  # The pass lists matched sides, and a cancelled one needs no listing.
-        if row.is_unmatched or can_be_resent(books, trade, row):
-            list_side(books, key, trade)
+    elif not found.is_by_terms and (row.is_unmatched or can_be_resent(books, trade, row)):
+        books.put(KeyedInstruction, key.row_key(found.class_, trade), found.listing)
+    elif found.class_ == SIDE:
+        principal, trade_row = principal_of(books, trade)
+        if trade_row.origin is Origin.PARTY and is_live(books, principal, trade_row):
+            books.put(KeyedInstruction, key.row_key(SIDE, trade), found.listing)
     elif is_live(books, trade, row):
-        _list_again(books, key, trade, row, found)
+        _list_again(books, block, key, trade, row, found)
     books.put(KeyedInstruction, found.row_key, None)
     return True
 
 
-def _list_again(books: Books, key: TradeKey, trade: TradeId, row: InstructionRow, found: _FormerListing) -> None:
+def _present_key(books: Books, identifier: TradeId, row: InstructionRow) -> TradeKey | None:
+    """Like ``subject_of``, whoever sent it. A broker is neither of the two accounts of a trade within its firm."""
+    legs = agreed_legs(books, identifier, row) or legs_of(books, identifier)
+    return key_of_legs(books, legs, row.trade_day, reference_of(books, row))
+
+
+def _list_again(
+    books: Books, block: BlockContext, key: TradeKey, trade: TradeId, row: InstructionRow, found: _FormerListing
+) -> None:
     """List a trade by its present bookings. The pass may have listed it already, and firms may have booked it since."""
     legs = found.listing.legs
+    if found.class_ == UNREPORTED:
+        if row.is_principal:  # Otherwise a report has taken its place.
+            list_by_terms(books, key, trade, row, legs)
+        return
     if key.reference and find_listing(books, key, trade) is None:
         list_trade(books, key, trade, row, legs)
         list_report(books, key, trade, row, legs)
     if found.is_by_terms:
         list_by_terms(books, key, trade, row, legs, is_reported=True)
+    _keep_bookings_of_block(books, block, key, trade, row, found)
+
+
+def _keep_bookings_of_block(
+    books: Books, block: BlockContext, key: TradeKey, trade: TradeId, row: InstructionRow, found: _FormerListing
+) -> None:
+    """Carry over the firms that have booked an allocation's block. The pass need not reach that block."""
+    booked = BOTH_FIRMS - found.class_ if found.is_by_terms else found.listing.booked_with_block
+    bits = bits_of(books, key, [firm for bit, firm in enumerate(found.firms, 1) if bit & booked])
+    if bits & unbooked_firms(books, key, row) and (present := find_listing(books, key, trade)):
+        bits |= present[1].booked_with_block
+        firms = [firm for bit, firm in enumerate(key.firms, 1) if bit & bits]
+        note_bookings(books, block, trade, firms, ends_doubts=False)

@@ -49,6 +49,8 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     list_by_terms,
     list_linked_report,
     list_report,
+    list_side,
+    list_side_by_terms,
     may_hold_back_report,
     subject_of,
 )
@@ -65,6 +67,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 lazy from p2pledger.market.features.settlement.lifecycle.ending import terminate
 lazy from p2pledger.market.features.settlement.lifecycle.holds import holders_of_firm
 lazy from p2pledger.market.features.settlement.lifecycle.participants import require_able_to_trade
+lazy from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent
 lazy from p2pledger.market.features.settlement.matching.block_bookings import pass_bookings
 lazy from p2pledger.market.features.settlement.matching.decision import decide_side, sides_awaiting
 lazy from p2pledger.market.features.settlement.matching.former_firms import TOO_MANY_FORMER_KEYS, move_former_listings
@@ -146,9 +149,10 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
         _place_waiting(books, block, identifier, row)
         return row.leg_count
     if not is_live(books, identifier, row):
-        if block.has(Gate.EXACT_LINKS) and row.is_side and (key := key_of(books, identifier, row)):
-            with suppress(Refused):  # Once it has retired, its former listing would pass for a settled pair's.
-                move_former_listings(books, block, record_of(books, identifier, row), key)
+        if block.has(Gate.EXACT_LINKS) and (subject := subject_of(books, identifier, row)):
+            _relist_side(books, subject, identifier, row)
+            with suppress(Refused):  # Once it has retired, its former listings would pass for a settled trade's.
+                move_former_listings(books, block, record_of(books, identifier, row), subject)
         return 1
     has_parts = block.has(Gate.EXACT_LINKS) and (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts
     whole = legs_before_parts(books, block, identifier, row) if has_parts else []
@@ -159,16 +163,24 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
     if subject := subject_of(books, identifier, row):
         listing = find_listing(books, subject, identifier)
         _relist_by_terms(books, block, subject, identifier, row, listing[1].legs if listing else whole)
+        with suppress(Refused):  # Its former listings have its block's bookings, and must not outlive a cancellation.
+            move_former_listings(books, block, record_of(books, identifier, row), subject)
         for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:
             offer_trade(books, block, side, identifier)
-        if row.is_open:  # After a cancellation, its former listings would pass for a settled trade's.
-            with suppress(Refused):
-                move_former_listings(books, block, record_of(books, identifier, row), subject)
     if key and only_lists:
         for side in sides_with(books, block, key, SIDE):  # They may name only the firm.
             if books.row(InstructionRow, side):
                 offer_trade(books, block, side, identifier)
     return 1
+
+
+def _relist_side(books: Books, key: TradeKey, identifier: TradeId, row: InstructionRow) -> None:
+    """List a side that the pass does not place again, because it is conflicting, in doubt or rejected."""
+    if row.is_side and (row.is_unmatched or can_be_resent(books, identifier, row)):
+        if key.reference:
+            list_side(books, key, identifier)
+        if row.is_unmatched and row.situation is Situation.IN_DOUBT:
+            list_side_by_terms(books, key, identifier, row)
 
 
 def _relist_by_terms(
