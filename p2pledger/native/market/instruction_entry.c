@@ -249,6 +249,17 @@ static int may_be_relabelled(const struct p2l_dealings *dealings, const struct p
            !p2l_has_defined_price(dealings->journal.state, row);
 }
 
+/* subject_of in trade_keys.py, for a party's trade. `pair` may be nullptr. */
+static int make_key_of_trade(const struct p2l_dealings *dealings, struct p2l_trade_key *key, const struct p2l_instruction *row,
+                             const struct p2l_instruction *pair, const struct p2l_leg *legs, const uint64_t *kinds, int count)
+{
+    const struct p2l_state *state = dealings->journal.state;
+    const int has_key = p2l_trade_subject_make(key, state, row, pair, legs, kinds, count);
+    if (has_key != 0 || pair == nullptr || !links_exactly(dealings))
+        return has_key;
+    return p2l_trade_subject_make(key, state, pair, row, legs, kinds, count);
+}
+
 /* list_by_terms in trade_keys.py, for a party's trade that has just matched. `pair` may be nullptr. */
 static int list_as_unreported(struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_instruction *pair)
 {
@@ -266,7 +277,7 @@ static int list_as_unreported(struct p2l_dealings *dealings, const struct p2l_in
         return 0;
     if (!links_exactly(dealings) && !may_have_venue(state, legs, kinds, count))
         return 1;
-    if ((has_key = p2l_trade_subject_make(&key, state, row, nullptr, legs, kinds, count)) <= 0)
+    if ((has_key = make_key_of_trade(dealings, &key, row, pair, legs, kinds, count)) <= 0)
         return has_key == 0;
     if (may_be_relabelled(dealings, row, legs, count) ||
         (dealings->rules_version < GATE_DEFINED_PRICE && !p2l_charges_infer(state, legs, kinds, count, nullptr)))
@@ -290,9 +301,9 @@ static int list_trade(struct p2l_dealings *dealings, const struct p2l_instructio
         return 1;
     if ((count = read_legs(state, row->id, legs, kinds)) < 0)
         return 0;
-    if ((has_key = p2l_trade_key_make(&key, state, row, pair, legs, kinds, count)) <= 0)
+    if ((has_key = make_key_of_trade(dealings, &key, row, pair, legs, kinds, count)) <= 0)
         return has_key == 0;
-    booked = is_side(row) ? key.sender_bit : is_side(pair) ? p2l_trade_key_bit(&key, state, pair->by) : 0;
+    booked = is_side(row) || is_side(pair) ? p2l_trade_key_bit(&key, state, (is_side(row) ? row : pair)->by) : 0;
     return booked >= 0 && p2l_trade_key_list(&key, &dealings->journal, P2L_BOTH_FIRMS & ~booked, row->id);
 }
 

@@ -399,3 +399,15 @@ def test_a_repeat_of_a_report_in_doubt_is_rejected(is_registered):
         register(world)
     send(world, repeat := report(PAID, number=1))
     assert statuses(world, first, repeat) == ["in doubt", "rejected"]
+
+
+@REGISTERED
+def test_an_allocation_that_is_dated_ahead_keeps_the_bookings_of_its_block(is_registered):
+    world, dates = with_desk(), {"trade_day": TODAY + 4, "settle_day": TODAY + 4}
+    text, stated = "a>b 6 shares, b>a 600", "a>desk 4 shares, desk>a 400"
+    send(world, block := report(text, "B", **dates), *pair(text, "B", **dates))
+    send(world, allocation(block.id, desk=4, b1=2))
+    if is_registered:
+        register(world)
+    send(world, later := side("a", "desk", stated, own="NEXT", venue=SSE, **dates))
+    assert status(world, later) == "waiting"

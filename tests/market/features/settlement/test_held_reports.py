@@ -10,6 +10,8 @@ from tests.market.features.settlement.written_trades import (
     SSE,
     affirmation,
     cancellations,
+    instruction,
+    listed,
     market,
     pair,
     priced,
@@ -17,6 +19,7 @@ from tests.market.features.settlement.written_trades import (
     report,
     sale,
     send,
+    side,
     status,
     statuses,
     taxes,
@@ -196,3 +199,26 @@ def test_a_reports_doubt_ends_if_it_came_only_from_a_transactions_limit_of_work(
     assert statuses(world, *fills[-2:]) == ["in doubt"] * 2
     wait(world)
     assert statuses(world, *fills) == ["matched"] * 59 + ["in doubt"]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize(("reference", "expected"), [("", "in doubt"), ("T", "linked")])
+@pytest.mark.parametrize("has_own_reference", [True, False])
+def test_a_pair_holds_its_report_back_although_a_third_party_has_sent_a_half(
+    order, reference, expected, has_own_reference
+):
+    world, text = market(), "a>c 6 shares"
+    for_c = (side if has_own_reference else instruction)("b", "a", text, reference)
+    send(world, *(side("a", "b", text, reference), for_c)[::order])
+    send(world, fill := report(text))
+    assert (status(world, fill), bought(world, "a")) == (expected, [-6])
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("reference", ["", "T"])
+def test_such_a_pair_holds_nothing_back_once_it_is_cancelled(order, reference):
+    world, text = market(), "a>c 6 shares"
+    halves = side("a", "b", text, reference), side("b", "a", text, reference)
+    send(world, *halves[::order])
+    send(world, cancellations(halves[0].id, "a", "b"))
+    assert listed(world) == []

@@ -47,6 +47,7 @@ from p2pledger.market.rule import BlockContext, Refused
 from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.text.dates import DAY_MS
 
 MAX_MOVED: Final = 256
 """The limit on the listings that an instruction reads at once."""
@@ -63,22 +64,28 @@ class _FormerListing(NamedTuple):
     present_key: bytes
 
 
-def move_former_listings(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> bool:
+def move_former_listings(
+    books: Books, block: BlockContext, record: TradeRecord, key: TradeKey, *, is_in_pass: bool = False
+) -> bool:
     """List the trades with an instruction's reference or terms under its present firms, if they have former ones.
 
     Return False if some are left, for which it must wait. Refuse with ``not_permitted`` if waiting would not help.
+    An account's mark ends with the day after its registration, so the pass also moves the trades that are dated later.
     """
     if not books.has_rows(KeyedAccount, former_firms_prefix()):
         return True
-    found = list(islice(_former_listings(books, block, record, key), MAX_MOVED + 1))
+    day = min(key.trade_day, block.time_ms // DAY_MS) if is_in_pass else key.trade_day
+    found = list(islice(_former_listings(books, block, record, key, day), MAX_MOVED + 1))
     has_moved = [_move(books, block, each) for each in found[:MAX_MOVED]]
     if len(found) > MAX_MOVED and not any(has_moved):
         raise Refused(Reason.NOT_PERMITTED, TOO_MANY_FORMER_KEYS)
     return len(found) <= MAX_MOVED
 
 
-def _former_listings(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> Iterator[_FormerListing]:
-    for firms in _former_firms(books, block, record, key):
+def _former_listings(
+    books: Books, block: BlockContext, record: TradeRecord, key: TradeKey, day: int
+) -> Iterator[_FormerListing]:
+    for firms in _former_firms(books, block, record, key, day):
         principal = principal_legs(comparison_legs(books, record.row, record.legs))
         groups = [figures_of(books, key, record.row.settle_day, principal, 0, each).group for each in (firms, ())]
         former_key = key._replace(firms=tuple(sorted(firms)))
@@ -91,13 +98,15 @@ def _former_listings(books: Books, block: BlockContext, record: TradeRecord, key
                 yield _FormerListing(row_key, listing, class_, former == groups[0], former_key.firms, present_key)
 
 
-def _former_firms(books: Books, block: BlockContext, record: TradeRecord, key: TradeKey) -> Iterator[tuple[bytes, ...]]:
-    """Yield the pairs of firms that may have stood in the places of a key's two."""
+def _former_firms(
+    books: Books, block: BlockContext, record: TradeRecord, key: TradeKey, day: int
+) -> Iterator[tuple[bytes, ...]]:
+    """Yield the pairs of firms that may have stood in the places of a key's two, by the marks that last to ``day``."""
     choices = []
     is_within_firm = len({holder_of(books, firm) for firm in key.firms}) == 1
     for bit, firm in enumerate(key.firms, 1):
         party, named = holder_of(books, firm), trading_accounts(books, key, record.legs, bit)
-        rows = books.rows(KeyedAccount, former_firms_prefix(party), former_firm_key(party, key.trade_day, b""))
+        rows = books.rows(KeyedAccount, former_firms_prefix(party), former_firm_key(party, day, b""))
         accounts = [row_key[45:77] for row_key, _ in islice(rows, MAX_PASSED)]
         if accounts:
             add_search_work(block, len(accounts) * SEARCH_STEP_WORK)

@@ -152,7 +152,7 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
         if block.has(Gate.EXACT_LINKS) and (subject := subject_of(books, identifier, row)):
             _relist_side(books, subject, identifier, row)
             with suppress(Refused):  # Once it has retired, its former listings would pass for a settled trade's.
-                move_former_listings(books, block, record_of(books, identifier, row), subject)
+                move_former_listings(books, block, record_of(books, identifier, row), subject, is_in_pass=True)
         return 1
     has_parts = block.has(Gate.EXACT_LINKS) and (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts
     whole = legs_before_parts(books, block, identifier, row) if has_parts else []
@@ -164,7 +164,7 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
         listing = find_listing(books, subject, identifier)
         _relist_by_terms(books, block, subject, identifier, row, listing[1].legs if listing else whole)
         with suppress(Refused):  # Its former listings have its block's bookings, and must not outlive a cancellation.
-            move_former_listings(books, block, record_of(books, identifier, row), subject)
+            move_former_listings(books, block, record_of(books, identifier, row), subject, is_in_pass=True)
         for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:
             offer_trade(books, block, side, identifier)
     if key and only_lists:

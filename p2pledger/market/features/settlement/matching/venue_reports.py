@@ -184,10 +184,11 @@ def _try_to_take_over(
 ) -> bool:
     """Make a report the trade in place of the firms' pair, as if it had come first. Return whether that succeeded.
 
-    It fails, with nothing changed, if the pair has a history, if neither firm has authorised the venue, or if the
-    report would not bind both firms.
+    It fails, with nothing changed, if the pair has a history or a third party's half, if neither firm has authorised
+    the venue, or if the report would not bind both firms.
     """
-    if _has_history(books, key, trade):
+    has_third_party = block.has(Gate.EXACT_LINKS) and not all(key.bit_of(books, side.by) for side in trade.sides)
+    if has_third_party or _has_history(books, key, trade):
         return False
     mark, affirmed = books.savepoint(), _affirming_accounts(books, trade.id)
     with suppress(Refused):

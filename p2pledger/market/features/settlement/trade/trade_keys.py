@@ -246,12 +246,16 @@ def subject_of(books: Books, identifier: bytes, row: InstructionRow) -> TradeKey
     """Return an instruction's trade key, even if it has no common reference.
 
     Return None unless it is a small delivery of one security between two firms, sent by one of them or by a venue.
+    From rules version 10 on, it is enough that one of them has sent the other half of a pair.
     """
     if row.leg_count > LEGS_IN_BASE_COST:
         return None
     legs = agreed_legs(books, identifier, row) or legs_of(books, identifier)
     key = key_of_legs(books, legs, row.trade_day, reference_of(books, row))
-    return key if key and (row.origin is Origin.VENUE or key.bit_of(books, row.by)) else None
+    if key is None or row.origin is Origin.VENUE or key.bit_of(books, row.by):
+        return key
+    other_half = books.row(InstructionRow, row.pair) if row.pair and price_height(books) else None
+    return key if other_half and key.bit_of(books, other_half.by) else None
 
 
 def reference_of(books: Books, row: InstructionRow) -> str:
