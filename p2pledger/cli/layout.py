@@ -660,7 +660,7 @@ ABOUT_TASKS: Final = {
     "compare": (
         "'instruction affirm --own-reference' names your booking; without one, 'instruction cancel' rejects. "
         "For a venue's report, give its identifier and the task's account to 'instruction cancel' or "
-        "'instruction affirm --separate --legs D'"
+        "'instruction affirm --separate --legs D'; 'instruction show ID' has the digest D"
     ),
     "affirm": "'p2pledger instruction show ID' has the digest for 'instruction affirm --legs D --own-reference R'",
 }

@@ -263,6 +263,17 @@ def test_an_answer_before_the_settlement_time_lets_the_other_fills_settle_that_d
     assert bought(world, "b") == [12]
 
 
+@pytest.mark.parametrize("count", [65, 200])
+def test_an_answer_releases_any_number_of_equal_fills_at_once(count):
+    world, fills = market(), fills_of(*[priced(100, 1)] * count)
+    world.witnessed = False
+    send(world, *pair(priced(100, 1)), *fills)
+    wait(world, 70)
+    send(world, cancellations(fills[0].id, "a", "b"))
+    wait(world, 1)
+    assert (statuses(world, *fills), asked(world, "a")) == (["linked"] + ["matched"] * (count - 1), [])
+
+
 # Other features
 
 

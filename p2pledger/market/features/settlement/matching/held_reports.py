@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from itertools import islice
 from typing import ClassVar
 
@@ -27,23 +28,37 @@ class HeldReport(PartRow):
 
 def held_reports(books: Books, trade: bytes) -> dict[bytes, HeldReport]:
     """Return the reports that are still in doubt about a trade, by identifier. Only the first rows are read."""
-    found = ((key[33:65], held, books.row(InstructionRow, key[33:65])) for key, held in _first_rows(books, trade))
-    return {report: held for report, held, row in found if row and row.is_unmatched and row.conflict == trade}
+    return dict(_in_doubt(books, trade))
 
 
 def release_held_reports(books: Books, block: BlockContext, trade: bytes) -> None:
-    """Have a trade's ``held_reports`` placed again at once. Any further ones follow at their usual times."""
+    """Have a trade's ``held_reports`` placed again at once. ``release_next_report`` reaches the further ones."""
     for report in held_reports(books, trade) if block.has(Gate.EXACT_LINKS) else ():
         schedule(books, block.time_ms, DueKind.PLACE_AGAIN, report)
 
 
+def release_next_report(books: Books, block: BlockContext, trade: bytes, report: bytes) -> None:
+    """Have the report after this one placed again at once, if the trade that held both back has its own by now."""
+    row = books.row(InstructionRow, trade)
+    if block.has(Gate.EXACT_LINKS) and row and row.place_of_trade:
+        for later, _ in islice(_in_doubt(books, trade, HeldReport.key(trade, report)), 1):
+            schedule(books, block.time_ms, DueKind.PLACE_AGAIN, later)
+
+
 def forget_held_reports(books: Books, trade: bytes) -> bool:
     """Delete a trade's first rows. Return whether none is left."""
-    rows = _first_rows(books, trade)
+    rows = list(_first_rows(books, trade))
     for key, _ in rows:
         books.put(HeldReport, key, None)
     return len(rows) < MAX_CANDIDATES
 
 
-def _first_rows(books: Books, trade: bytes) -> list[tuple[bytes, HeldReport]]:
-    return list(islice(books.rows(HeldReport, HeldReport.prefix(trade)), MAX_CANDIDATES))
+def _in_doubt(books: Books, trade: bytes, after: bytes | None = None) -> Iterator[tuple[bytes, HeldReport]]:
+    for key, held in _first_rows(books, trade, after):
+        row = books.row(InstructionRow, key[33:65])
+        if row and row.is_unmatched and row.conflict == trade:
+            yield key[33:65], held
+
+
+def _first_rows(books: Books, trade: bytes, after: bytes | None = None) -> Iterator[tuple[bytes, HeldReport]]:
+    return islice(books.rows(HeldReport, HeldReport.prefix(trade), after), MAX_CANDIDATES)

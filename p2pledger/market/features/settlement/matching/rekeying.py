@@ -71,6 +71,7 @@ lazy from p2pledger.market.features.settlement.lifecycle.rejections import can_b
 lazy from p2pledger.market.features.settlement.matching.block_bookings import pass_bookings
 lazy from p2pledger.market.features.settlement.matching.decision import decide_side, sides_awaiting
 lazy from p2pledger.market.features.settlement.matching.former_firms import TOO_MANY_FORMER_KEYS, move_former_listings
+lazy from p2pledger.market.features.settlement.matching.held_reports import release_next_report
 lazy from p2pledger.market.features.settlement.matching.linking import conflicting_trade, sides_with
 lazy from p2pledger.market.features.settlement.matching.placing import (
     offer_trade,
@@ -273,6 +274,8 @@ def place_again(books: Books, block: BlockContext, reference: bytes) -> int:
         return row.leg_count + block.effort.work // SCHEDULED_TASK_WORK
     if row is None or not row.is_unmatched or not (row.is_side or row.origin is Origin.VENUE):
         return 1
+    if row.origin is Origin.VENUE and row.conflict:
+        release_next_report(books, block, row.conflict, identifier)
     refusal = _place_waiting(books, block, identifier, row)
     is_final = refusal and (refusal.reason in _FINAL or refusal.rule == TOO_MANY_FORMER_KEYS)
     if refusal and is_final and row.origin is Origin.VENUE and not row.conflict:
