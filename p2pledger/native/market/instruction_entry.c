@@ -294,17 +294,21 @@ static int list_trade(struct p2l_dealings *dealings, const struct p2l_instructio
     struct p2l_trade_key key;
     struct p2l_leg legs[P2L_LEGS_MAX];
     uint64_t kinds[P2L_LEGS_MAX];
-    int count, has_key, booked;
+    int count, has_key;
     if (!list_as_unreported(dealings, row, pair))
         return 0;
-    if (!matches_by_firm(dealings) || !has_reference || (is_side(row) && is_side(pair)))
+    if (!matches_by_firm(dealings) || !has_reference || (is_side(row) && is_side(pair) && !links_exactly(dealings)))
         return 1;
     if ((count = read_legs(state, row->id, legs, kinds)) < 0)
         return 0;
     if ((has_key = make_key_of_trade(dealings, &key, row, pair, legs, kinds, count)) <= 0)
         return has_key == 0;
-    booked = is_side(row) || is_side(pair) ? p2l_trade_key_bit(&key, state, (is_side(row) ? row : pair)->by) : 0;
-    return booked >= 0 && p2l_trade_key_list(&key, &dealings->journal, P2L_BOTH_FIRMS & ~booked, row->id);
+    const int own_bit = is_side(row) ? p2l_trade_key_bit(&key, state, row->by) : 0;
+    const int other_bit = is_side(pair) ? p2l_trade_key_bit(&key, state, pair->by) : 0;
+    if (own_bit < 0 || other_bit < 0)
+        return 0;
+    const int unbooked = P2L_BOTH_FIRMS & ~(own_bit | other_bit);
+    return unbooked == 0 || p2l_trade_key_list(&key, &dealings->journal, unbooked, row->id);
 }
 
 /* Whether sides_with in linking.py has anything to read. */
@@ -893,9 +897,10 @@ int p2l_enter(struct p2l_dealings *dealings, const struct p2l_instruct *operatio
 
 /* Whether the checks that rules version 8 adds to a counterparty's affirmation have nothing to read
  * (matching/bare_affirmation.py). */
-static int is_affirmable(const struct p2l_state *state, struct p2l_instruction *row, const struct p2l_leg *legs,
+static int is_affirmable(const struct p2l_dealings *dealings, struct p2l_instruction *row, const struct p2l_leg *legs,
                          const uint64_t *kinds, int count, int is_separate)
 {
+    const struct p2l_state *state = dealings->journal.state;
     struct p2l_trade_key key;
     int has_key;
     for (int i = 0; i < count; i++)
@@ -915,6 +920,9 @@ static int is_affirmable(const struct p2l_state *state, struct p2l_instruction *
     has_key = is_side(row) ? p2l_trade_key_make(&key, state, row, nullptr, legs, kinds, count) : 0;
     if (has_key <= 0)
         return has_key == 0;
+    if (links_exactly(dealings) && (p2l_trade_key_lists_any(&key, state, P2L_BOTH_FIRMS & ~key.sender_bit, nullptr) ||
+                                    p2l_trade_key_lists_any(&key, state, P2L_REPORTED, nullptr)))
+        return 0;
     return !may_have_sides(&key, state, row->id) && !p2l_trade_key_lists_any(&key, state, P2L_ON_VENUE_TRADE, nullptr);
 }
 
@@ -940,7 +948,7 @@ static int strike(struct p2l_dealings *dealings, struct p2l_instruction *row, in
     if (count < 0 || (knows_places(dealings) && is_side(row) && !waits_for_counterparty(dealings, row, legs, kinds, count)))
         return 0;
     return p2l_statement_make(&mine, row, legs, kinds, count, rules_version) &&
-           (rules_version < GATE_FIRMS_MATCH || is_affirmable(journal->state, row, legs, kinds, count, is_separate)) &&
+           (rules_version < GATE_FIRMS_MATCH || is_affirmable(dealings, row, legs, kinds, count, is_separate)) &&
            (rules_version < GATE_TRADES_SETTLE_ONCE || p2l_matching_affirm(journal, row, &mine, is_separate)) &&
            p2l_matching_strike(journal, row->id, &mine);
 }

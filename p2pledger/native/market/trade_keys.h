@@ -8,6 +8,7 @@
 
 /* The classes of rows, beside the bits 1 and 2 of the two firms. */
 enum { P2L_KEYED_SIDE = 0, P2L_BOTH_FIRMS = 3, P2L_ON_VENUE_TRADE = 4, P2L_AWAITING_REPORT = 4, P2L_UNREPORTED = 7 };
+enum { P2L_REPORTED = 8 };
 
 /* The bytes of `row_key` that all rows of its trade date begin with. */
 enum { P2L_TRADE_DATE_PREFIX = 5 };

@@ -15,10 +15,12 @@ from tests.market.features.settlement.written_trades import (
     allocation,
     answer,
     cancellations,
+    consents,
     hold,
     market,
     open_desk,
     pair,
+    part,
     registration,
     report,
     retire,
@@ -411,3 +413,117 @@ def test_an_allocation_that_is_dated_ahead_keeps_the_bookings_of_its_block(is_re
         register(world)
     send(world, later := side("a", "desk", stated, own="NEXT", venue=SSE, **dates))
     assert status(world, later) == "waiting"
+
+
+@REGISTERED
+@pytest.mark.parametrize("reference", ["T/1", ""])
+def test_a_side_does_not_take_a_settled_part_for_its_trade(is_registered, reference):
+    world, stated = with_desk(), "a>desk 2 shares, desk>a 200"
+    send(world, fill := report(PAID), [*consents("a", "desk"), part(fill.id, 2)])
+    if is_registered:
+        register(world)
+    send(world, *(sides := (side("a", "desk", stated, reference), side("desk", "a", stated, reference))))
+    assert (statuses(world, *sides), bought(world, "desk")) == (["matched"] * 2, 8)
+
+
+@REGISTERED
+def test_a_part_during_the_pass_keeps_the_figures_of_its_trade(is_registered):
+    world = with_desk()
+    send(world, first := side("a", "desk", PAID), side("desk", "a", PAID), consents("a", "desk"))
+    send(world, *[registration("b")] * is_registered, part(first.id, 2))
+    wait(world)
+    send(world, own := report(PAID), other := report("a>desk 4 shares, desk>a 400", "U"))
+    assert statuses(world, other, own) == ["matched", "in doubt"]
+
+
+BLOCK, ALLOCATED = "a>b 6 shares, b>a 600", "a>desk 4 shares, desk>a 400"
+
+
+def matched_allocation(world, **dates):
+    send(world, *(sides := [side(*firms, ALLOCATED, "B/1", **dates) for firms in (("a", "desk"), ("desk", "a"))]))
+    return sides
+
+
+@REGISTERED
+def test_an_allocation_does_not_repeat_a_retired_pair(is_registered):
+    world = with_desk()
+    retire(world, *matched_allocation(world))
+    if is_registered:
+        register(world)
+    send(world, block := report(BLOCK, "B", settle_day=TODAY + 2))
+    assert verdict(world, allocation(block.id, desk=4, b1=2)) == "bad_part"
+
+
+@REGISTERED
+@pytest.mark.parametrize("day", [TODAY, TODAY + 2])
+def test_an_allocation_during_the_pass_does_not_repeat_a_pair(is_registered, day):
+    world, dates = with_desk(), {"trade_day": day, "settle_day": day}
+    matched_allocation(world, **dates)
+    send(world, block := report(BLOCK, "B", **dates))
+    send(world, *[registration("b")] * is_registered, allocation(block.id, desk=4, b1=2))
+    assert bought(world, "desk") == 4
+
+
+@REGISTERED
+def test_a_pair_that_has_replaced_an_allocation_replaces_no_second_one(is_registered):
+    world = with_desk()
+    matched_allocation(world)
+    send(world, first := report(BLOCK, "B"), second := report("a>b 7 shares, b>a 700", "B"))
+    send(world, allocation(first.id, desk=4, b1=2))
+    if is_registered:
+        register(world)
+    send(world, allocation(second.id, desk=4, b1=3))
+    assert bought(world, "desk") == 8
+
+
+@REGISTERED
+def test_an_affirmation_does_not_repeat_a_report_that_was_booked_without_its_reference(is_registered):
+    world = with_desk()
+    send(world, report(PAID), side("a", "desk", PAID, venue=SSE))
+    send(world, again := side("a", "desk", PAID, "T", own="AGAIN"))
+    if is_registered:
+        register(world)
+    assert (verdict(world, affirmation(again, "desk")), bought(world, "desk")) == ("ambiguous_affirmation", 6)
+
+
+def linked_by_answers(world):
+    """Return a pair without a reference, which its firms have taken for the report ``T``."""
+    send(world, first := side("a", "desk", PAID), side("desk", "a", PAID), fill := report(PAID))
+    send(world, cancellations(fill.id, "a", "desk"))
+    assert status(world, fill) == "linked"
+    return first
+
+
+@REGISTERED
+def test_a_linked_report_takes_no_further_side(is_registered):
+    world = with_desk()
+    first = linked_by_answers(world)
+    further = min((side("desk", "a", PAID, "T", own=f"N{number}") for number in range(99)), key=lambda each: each.id)
+    assert further.id < first.id  # The pass reaches it first.
+    send(world, further)
+    if is_registered:
+        register(world)
+    assert status(world, further) == "waiting"
+
+
+@REGISTERED
+def test_a_cancelled_trade_frees_the_reference_of_its_linked_report(is_registered):
+    world = with_desk()
+    first = linked_by_answers(world)
+    if is_registered:
+        register(world)
+    send(world, cancellations(first.id, "a", "desk"))
+    retire(world, first)
+    send(world, late := report(PAID, settle_day=TODAY + 2))
+    assert status(world, late) == "matched"
+
+
+@REGISTERED
+def test_an_otc_trade_holds_a_report_back_once_a_side_without_a_place_is_linked(is_registered):
+    world = with_desk()
+    send(world, first := side("a", "desk", PAID, "T", otc=True), affirmation(first, "desk"))
+    send(world, side("desk", "a", PAID, "T"))
+    if is_registered:
+        register(world)
+    send(world, fill := report(PAID, "U"))
+    assert (status(world, fill), bought(world, "desk")) == ("in doubt", 6)

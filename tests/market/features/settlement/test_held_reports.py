@@ -10,6 +10,7 @@ from tests.market.features.settlement.written_trades import (
     SSE,
     affirmation,
     cancellations,
+    hold,
     instruction,
     listed,
     market,
@@ -222,3 +223,19 @@ def test_such_a_pair_holds_nothing_back_once_it_is_cancelled(order, reference):
     send(world, *halves[::order])
     send(world, cancellations(halves[0].id, "a", "b"))
     assert listed(world) == []
+
+
+@pytest.mark.parametrize("order", [1, -1])
+@pytest.mark.parametrize("has_own_reference", [True, False])
+@pytest.mark.parametrize("moment", ["before the pair", "after the pair", "after an upgrade"])
+def test_a_third_partys_half_does_not_hide_the_trade_from_a_firms_hold(order, has_own_reference, moment):
+    world, text = market(9) if moment == "after an upgrade" else market(), "b>a 6 shares, a>b 600"
+    halves = side("a", "c", text, "T"), (side if has_own_reference else instruction)("c", "a", text, "T")
+    booking = [held := side("b", "a", text, "T"), hold(held, "b")]
+    send(world, *[booking] * (moment == "before the pair"), *halves[::order])
+    upgrade(world)
+    if moment != "before the pair":
+        send(world, booking)
+        assert status(world, held) == "linked"
+    send(world, report(text))
+    assert (status(world, held), bought(world, "a")) == ("linked", [0])

@@ -33,9 +33,21 @@ from p2pledger.market.features.settlement.search import match_index
 from p2pledger.market.features.settlement.search.statements import statement_of
 from p2pledger.market.features.settlement.trade.parts import PartialConsent, is_live, pass_consent
 from p2pledger.market.features.settlement.trade.record import record_of
-from p2pledger.market.features.settlement.trade.trade_keys import ON_VENUE_TRADE, SIDE, TradeKey, key_of, unbooked_firms
+from p2pledger.market.features.settlement.trade.trade_keys import (
+    BOTH_FIRMS,
+    ON_VENUE_TRADE,
+    REPORTED,
+    SIDE,
+    TradeKey,
+    add_search_work,
+    key_of,
+    listed,
+    unbooked_firms,
+)
 from p2pledger.market.features.settlement.unusual import note_bare_affirmation
 from p2pledger.market.rule import BlockContext, Refused
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.work import SEARCH_STEP_WORK
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.reasons import Reason
 
@@ -94,7 +106,12 @@ def require_unbooked(
 ) -> None:
     """Refuse a side whose common reference names a trade that its counterparty has already."""
     others = sides_with(books, block, key, SIDE, ON_VENUE_TRADE, besides=identifier)
-    if trade := booked_trade(books, key, side.counterparty, others):
+    # A side that has found its report by the figures is not listed under the report's reference.
+    booked = listed(books, key, BOTH_FIRMS & ~key.bit_of(books, side.by), REPORTED)
+    trades = [trade for trade, _ in booked] if block.has(Gate.EXACT_LINKS) else []
+    if trades:
+        add_search_work(block, len(trades) * SEARCH_STEP_WORK)
+    if trade := booked_trade(books, key, side.counterparty, [*others, *trades]):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, f"its common reference names trade {trade.hex()[:16]}")
     if unread_side(others):
         raise Refused(Reason.AMBIGUOUS_AFFIRMATION, TOO_MANY_SIDES)

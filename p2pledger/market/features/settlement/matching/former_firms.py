@@ -9,7 +9,7 @@ The core declines an instruction whose firms have such an account (``native/mark
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from itertools import islice, product
 from typing import Final, NamedTuple
 
@@ -20,8 +20,8 @@ from p2pledger.market.features.settlement.legs.former_legs import agreed_legs
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
 from p2pledger.market.features.settlement.lifecycle.rejections import can_be_resent
 from p2pledger.market.features.settlement.matching.block_bookings import bits_of, note_bookings
-from p2pledger.market.features.settlement.rows import InstructionRow, TradeId, legs_of, principal_of
-from p2pledger.market.features.settlement.trade.parts import is_live
+from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, TradeId, legs_of, principal_of
+from p2pledger.market.features.settlement.trade.parts import Pieces, is_live, legs_before_parts
 from p2pledger.market.features.settlement.trade.record import TradeRecord
 from p2pledger.market.features.settlement.trade.trade_keys import (
     BOTH_FIRMS,
@@ -144,6 +144,9 @@ def _move(books: Books, block: BlockContext, found: _FormerListing) -> bool:
         principal, trade_row = principal_of(books, trade)
         if trade_row.origin is Origin.PARTY and is_live(books, principal, trade_row):
             books.put(KeyedInstruction, key.row_key(SIDE, trade), found.listing)
+    elif not row.is_principal and found.class_ == REPORTED:  # A linked report is no trade.
+        if is_live(books, *principal_of(books, trade)):
+            books.put(KeyedInstruction, key.row_key(REPORTED, trade), found.listing)
     elif is_live(books, trade, row):
         _list_again(books, block, key, trade, row, found)
     books.put(KeyedInstruction, found.row_key, None)
@@ -160,7 +163,9 @@ def _list_again(
     books: Books, block: BlockContext, key: TradeKey, trade: TradeId, row: InstructionRow, found: _FormerListing
 ) -> None:
     """List a trade by its present bookings. The pass may have listed it already, and firms may have booked it since."""
-    legs = found.listing.legs
+    legs: Sequence[LegRow] = found.listing.legs
+    if not legs and (books.row(Pieces, Pieces.key(trade)) or Pieces()).parts:  # They came after the registration.
+        legs = legs_before_parts(books, block, trade, row)
     if found.class_ == UNREPORTED:
         if row.is_principal:  # Otherwise a report has taken its place.
             list_by_terms(books, key, trade, row, legs)

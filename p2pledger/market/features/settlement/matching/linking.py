@@ -48,6 +48,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     list_side,
     list_trade,
     listed,
+    may_hold_back_report,
     scan_by_reference,
     subject_of,
     terms_key,
@@ -101,6 +102,9 @@ def link_side(
     add_charges(books, block, principal, link.new_charges)
     if old_listing:
         list_by_terms(books, key, principal, trade_row, old_listing.legs, is_reported=True)
+    if block.has(Gate.EXACT_LINKS) and trade_row.otc and may_hold_back_report(books, key, principal, trade_row):
+        kept = () if list(link.agreed) == legs_of(books, principal) else link.agreed
+        list_by_terms(books, key, principal, trade_row, kept)  # This side may be the first that is not ``otc``.
     if key.reference:
         list_side(books, key, side.id, trade_row.origin)
     _relist_by_reference(books, block, key, principal, trade_row)

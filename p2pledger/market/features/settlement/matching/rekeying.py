@@ -20,7 +20,14 @@ from typing import Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.market.conditions.parties import PRICE_PASS, Rekeying, rekeying_key
+from p2pledger.market.conditions.parties import (
+    PRICE_PASS,
+    KeyedAccount,
+    Rekeying,
+    former_firms_prefix,
+    holder_of,
+    rekeying_key,
+)
 from p2pledger.market.conditions.retired import horizon_day
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS, PARTICIPATIONS
 from p2pledger.market.features.settlement.legs.labels import comparison_legs
@@ -31,6 +38,7 @@ from p2pledger.market.features.settlement.rows import (
     LegRow,
     MatchingUpgrade,
     Processing,
+    Settlement,
     Situation,
     TradeId,
     legs_of,
@@ -52,6 +60,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     list_side,
     list_side_by_terms,
     may_hold_back_report,
+    replaces_allocation,
     subject_of,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
@@ -83,6 +92,7 @@ lazy from p2pledger.market.features.settlement.matching.venue_reports import pas
 lazy from p2pledger.market.features.settlement.trade.parts import Pieces, is_live, legs_before_parts
 lazy from p2pledger.market.features.settlement.upgrades.earlier_prices import (
     list_for_first_venue,
+    list_third_party_pair,
     mark_earlier_date,
     move_to_present_terms,
 )
@@ -152,20 +162,22 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
     if not is_live(books, identifier, row):
         if block.has(Gate.EXACT_LINKS) and (subject := subject_of(books, identifier, row)):
             _relist_side(books, subject, identifier, row)
-            with suppress(Refused):  # Once it has retired, its former listings would pass for a settled trade's.
-                move_former_listings(books, block, record_of(books, identifier, row), subject, is_in_pass=True)
+            _move_listings(books, block, subject, identifier, row)
         return 1
+    subject = subject_of(books, identifier, row)
+    if subject:
+        _move_listings(books, block, subject, identifier, row)
+        if block.has(Gate.EXACT_LINKS) and _keeps_its_listings(books, subject, identifier, row):
+            return 1
     has_parts = block.has(Gate.EXACT_LINKS) and (books.row(Pieces, Pieces.key(identifier)) or Pieces()).parts
     whole = legs_before_parts(books, block, identifier, row) if has_parts else []
     if key := key_of(books, identifier, row):
         list_existing_trade(books, key, identifier, row, whole)
     if block.has(Gate.EXACT_LINKS):
         _list_bookings(books, block, identifier, row)
-    if subject := subject_of(books, identifier, row):
+    if subject:
         listing = find_listing(books, subject, identifier)
         _relist_by_terms(books, block, subject, identifier, row, listing[1].legs if listing else whole)
-        with suppress(Refused):  # Its former listings have its block's bookings, and must not outlive a cancellation.
-            move_former_listings(books, block, record_of(books, identifier, row), subject, is_in_pass=True)
         for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:
             offer_trade(books, block, side, identifier)
     if key and only_lists:
@@ -173,6 +185,33 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
             if books.row(InstructionRow, side):
                 offer_trade(books, block, side, identifier)
     return 1
+
+
+def _move_listings(books: Books, block: BlockContext, key: TradeKey, identifier: TradeId, row: InstructionRow) -> None:
+    """Move the former listings of an instruction and of its linked report, which may have another reference.
+
+    They know more than its row. If it was cancelled and has retired, they would also pass for a settled trade's.
+    """
+    record = record_of(books, identifier, row)
+    references = [each.reference for each in record.followers if each.origin is Origin.VENUE]
+    for reference in dict.fromkeys([key.reference, *references]):
+        with suppress(Refused):
+            move_former_listings(books, block, record, key._replace(reference=reference), is_in_pass=True)
+
+
+def _keeps_its_listings(books: Books, key: TradeKey, identifier: TradeId, row: InstructionRow) -> bool:
+    """Return whether a trade gets only its former listings, because another trade may stand for it.
+
+    A block does so for a pair that has replaced its allocation, and a trade for its settled parts. A part looks like a
+    settled allocation, but was never listed.
+    """
+    if replaces_allocation(books, key, identifier):
+        return True
+    _, slash, number = row.reference.rpartition("/")
+    is_numbered = bool(slash) and number.isascii() and number.isdigit()
+    may_be_part = is_numbered and row.settlement is Settlement.SETTLED and not row.own_reference
+    prefixes = (former_firms_prefix(holder_of(books, firm)) for firm in key.firms)
+    return may_be_part and any(books.has_rows(KeyedAccount, each) for each in prefixes)
 
 
 def _relist_side(books: Books, key: TradeKey, identifier: TradeId, row: InstructionRow) -> None:
@@ -214,6 +253,7 @@ def _reprice(books: Books, block: BlockContext, identifier: TradeId, row: Instru
         pass_venue(books, block, identifier, row.venue)
     has_other_price = move_to_present_terms(books, block, identifier, row)
     if is_live(books, identifier, row):
+        list_third_party_pair(books, block, identifier, row)
         list_for_first_venue(books, block, identifier, row)
     if has_other_price and (subject := subject_of(books, identifier, row)):
         for side in sides_awaiting(books, block, record_of(books, identifier, row), subject).found:

@@ -39,7 +39,7 @@ from p2pledger.market.features.settlement.matching.decision import (
     sides_awaiting,
     with_nearest_charges,
 )
-from p2pledger.market.features.settlement.matching.former_firms import move_former_listings
+from p2pledger.market.features.settlement.matching.former_firms import TOO_MANY_FORMER_KEYS, move_former_listings
 from p2pledger.market.features.settlement.matching.held_reports import (
     HeldReport,
     forget_held_reports,
@@ -112,6 +112,7 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     unlist,
     unlist_by_terms,
 )
+from p2pledger.market.features.settlement.upgrades.earlier_prices import list_third_party_pair
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext, Refused, require_asset
 from p2pledger.market.slow_paths import SlowPath
@@ -389,7 +390,9 @@ def _offer_to_unbooked_firm(
     if found := find_listing(books, key, trade):
         listing = found[1]
     list_by_terms(books, key, trade, row, listing.legs if listing else (), is_reported=True)
-    for side in sides_awaiting(books, block, record_of(books, trade, row), key, listing).found:
+    # A third party's half may have matched while the firm's own side was waiting. The report now affirms for that firm.
+    named = sides_with(books, block, key, SIDE) if list_third_party_pair(books, block, trade, row) else []
+    for side in (*named, *sides_awaiting(books, block, record_of(books, trade, row), key, listing).found):
         offer_trade(books, block, side, trade)
 
 
@@ -542,6 +545,8 @@ def place_allocations(books: Books, block: BlockContext, block_trade: TradeId, a
         piece = record_of(books, identifier, require_instruction(books, identifier))
         if (key := subject_of(books, identifier, piece.row)) is None:
             continue
+        if not move_former_listings(books, block, piece, key, is_in_pass=is_being_rekeyed(books, key)):
+            raise Refused(Reason.NOT_PERMITTED, TOO_MANY_FORMER_KEYS)
         named = sides_with(books, block, key, SIDE)
         if unread_side(named):
             raise Refused(Reason.BAD_PART, TOO_MANY_SIDES)

@@ -367,6 +367,8 @@ def unbooked_firms(books: Books, key: TradeKey, trade: InstructionRow) -> int:
     senders = [row.by for row in rows if row.is_side]
     if len(senders) == 1:
         return BOTH_FIRMS & ~key.bit_of(books, senders[0])
+    if senders and price_height(books):  # A third party's half is no firm's booking.
+        return BOTH_FIRMS & ~sum({key.bit_of(books, sender) for sender in senders})
     return 0 if senders else BOTH_FIRMS
 
 

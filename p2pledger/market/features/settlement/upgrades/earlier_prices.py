@@ -24,6 +24,7 @@ from p2pledger.market.features.settlement.rows import (
     earlier_date_key,
     has_defined_price,
     legs_of,
+    require_instruction,
 )
 from p2pledger.market.features.settlement.trade.parts import is_live, legs_before_parts
 from p2pledger.market.features.settlement.trade.record import TradeRecord
@@ -36,9 +37,12 @@ from p2pledger.market.features.settlement.trade.trade_keys import (
     find_by_terms,
     find_listing,
     former_terms_key,
+    key_of,
     list_by_terms,
+    list_trade,
     may_have_earlier_trades,
     may_hold_back_report,
+    replaces_allocation,
     scan_any_cash,
     subject_of,
     terms_key,
@@ -128,6 +132,20 @@ def list_for_first_venue(books: Books, block: BlockContext, identifier: TradeId,
     legs = _listed_legs(books, block, key, identifier, trade)
     if not find_by_terms(books, terms_key(books, key, trade, legs), identifier, (UNREPORTED,)):
         list_by_terms(books, key, identifier, trade, () if legs == legs_of(books, identifier) else legs)
+
+
+def list_third_party_pair(books: Books, block: BlockContext, identifier: TradeId, trade: InstructionRow) -> bool:
+    """Return whether a live trade is a pair with a common reference and a third party's half.
+
+    If so, list it for the firm that has not booked it, which version 9 may have omitted.
+    """
+    key = key_of(books, identifier, trade) if trade.pair else None
+    if key is None or all(key.bit_of(books, half.by) for half in (trade, require_instruction(books, trade.pair))):
+        return False
+    if find_listing(books, key, identifier) is None and not replaces_allocation(books, key, identifier):
+        legs = _listed_legs(books, block, key, identifier, trade)
+        list_trade(books, key, identifier, trade, () if legs == legs_of(books, identifier) else legs)
+    return True
 
 
 def _listed_legs(
