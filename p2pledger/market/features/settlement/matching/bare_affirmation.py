@@ -107,8 +107,8 @@ def require_unbooked(
     """Refuse a side whose common reference names a trade that its counterparty has already."""
     others = sides_with(books, block, key, SIDE, ON_VENUE_TRADE, besides=identifier)
     # A side that has found its report by the figures is not listed under the report's reference.
-    booked = listed(books, key, BOTH_FIRMS & ~key.bit_of(books, side.by), REPORTED)
-    trades = [trade for trade, _ in booked] if block.has(Gate.EXACT_LINKS) else []
+    classes = (BOTH_FIRMS & ~key.bit_of(books, side.by), REPORTED) if block.has(Gate.EXACT_LINKS) else ()
+    trades = [trade for trade, _ in listed(books, key, *classes)]
     if trades:
         add_search_work(block, len(trades) * SEARCH_STEP_WORK)
     if trade := booked_trade(books, key, side.counterparty, [*others, *trades]):
