@@ -4,6 +4,7 @@ import pytest
 
 from p2pledger.market.features.settlement.matching.held_reports import HeldReport
 from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.changes import ExpelMember
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
@@ -272,6 +273,19 @@ def test_an_answer_releases_any_number_of_equal_fills_at_once(count):
     send(world, cancellations(fills[0].id, "a", "b"))
     wait(world, 1)
     assert (statuses(world, *fills), asked(world, "a")) == (["linked"] + ["matched"] * (count - 1), [])
+
+
+def test_reports_that_exceed_a_limit_do_not_keep_each_other_due():
+    world, fills = market(due_per_block=8), fills_of(*[priced(100, 1)] * 30)
+    world.witnessed = False
+    send(world, *pair(priced(100, 1)), *fills)
+    wait(world, 70)
+    limit_venue(world, "b", 1)
+    send(world, cancellations(fills[0].id, "a", "b"))
+    for _ in fills:
+        world.block(at_ms=world.now_ms + 1)
+    assert statuses(world, *fills) == ["linked"] + ["in doubt"] * 29
+    assert next_due_ms(world.books.state) > world.now_ms
 
 
 # Other features

@@ -8,7 +8,7 @@ from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.features.settlement.rows import InstructionRow
+from p2pledger.market.features.settlement.rows import InstructionRow, require_instruction
 from p2pledger.market.features.settlement.trade.trade_keys import MAX_CANDIDATES
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.rule import BlockContext
@@ -38,9 +38,12 @@ def release_held_reports(books: Books, block: BlockContext, trade: bytes) -> Non
 
 
 def release_next_report(books: Books, block: BlockContext, trade: bytes, report: bytes) -> None:
-    """Have the report after this one placed again at once, if the trade that held both back has its own by now."""
-    row = books.row(InstructionRow, trade)
-    if block.has(Gate.EXACT_LINKS) and row and row.place_of_trade:
+    """Have the report after this one placed again at once, if the trade that held both back has its own by now.
+
+    A report does so only when it leaves that trade. Otherwise each of its retries would place all later ones again.
+    """
+    row, has_left = books.row(InstructionRow, trade), require_instruction(books, report).conflict != trade
+    if block.has(Gate.EXACT_LINKS) and has_left and row and row.place_of_trade:
         for later, _ in islice(_in_doubt(books, trade, HeldReport.key(trade, report)), 1):
             schedule(books, block.time_ms, DueKind.PLACE_AGAIN, later)
 

@@ -314,9 +314,9 @@ def place_again(books: Books, block: BlockContext, reference: bytes) -> int:
         return row.leg_count + block.effort.work // SCHEDULED_TASK_WORK
     if row is None or not row.is_unmatched or not (row.is_side or row.origin is Origin.VENUE):
         return 1
+    refusal = _place_waiting(books, block, identifier, row)
     if row.origin is Origin.VENUE and row.conflict:
         release_next_report(books, block, row.conflict, identifier)
-    refusal = _place_waiting(books, block, identifier, row)
     is_final = refusal and (refusal.reason in _FINAL or refusal.rule == TOO_MANY_FORMER_KEYS)
     if refusal and is_final and row.origin is Origin.VENUE and not row.conflict:
         terminate(books, block, identifier, row, Processing.REJECTED, IsoReason.NARR, refusal.rule)
