@@ -25,6 +25,7 @@ from tests.market.features.settlement.written_trades import (
     statuses,
     taxes,
     upgrade,
+    verdict,
     wait,
 )
 from tests.market.market_world import SHARE
@@ -239,3 +240,18 @@ def test_a_third_partys_half_does_not_hide_the_trade_from_a_firms_hold(order, ha
         assert status(world, held) == "linked"
     send(world, report(text))
     assert (status(world, held), bought(world, "a")) == ("linked", [0])
+
+
+def test_an_affirmation_does_not_repeat_a_pair_with_a_third_partys_half():
+    world, text = market(), "b>a 6 shares, a>b 600"
+    send(world, first := side("a", "c", text, "T"), side("c", "a", text, "T"), affirmation(first, "b"))
+    send(world, again := side("a", "b", text, "T", own="AGAIN"))
+    assert (verdict(world, affirmation(again, "b")), bought(world, "a")) == ("ambiguous_affirmation", [6])
+
+
+@pytest.mark.parametrize(("text", "units"), [(SALE, 6), ("b>a 6 shares, a>b 600", -6)], ids=["buyer", "seller"])
+def test_a_pair_with_an_otc_half_holds_a_report_back_once_a_side_without_a_place_is_linked(text, units):
+    world = market()
+    send(world, instruction("a", "b", text, "T"), side("b", "a", text, "T", otc=True))
+    send(world, side("a", "b", text, "T"), fill := report(text, "U"))
+    assert (status(world, fill), bought(world, "b")) == ("in doubt", [units])

@@ -120,15 +120,16 @@ def require_unbooked(
 def booked_trade(books: Books, key: TradeKey, account: bytes, sides: Iterable[bytes]) -> bytes:
     """Return the first trade of these sides that an affirmation by ``account`` could repeat; empty if there is none.
 
-    That is a live trade which a venue entered or which the account's firm has booked. A side that has retired counts
-    too, because its trade can no longer be compared.
+    That is a live trade which a venue entered, or which the account's firm or a third party in its place has booked.
+    A side that has retired counts too, because its trade can no longer be compared.
     """
     for side in sides:
         if books.row(InstructionRow, side) is None:
             return side
         identifier, trade = principal_of(books, side)
         is_booked = not unbooked_firms(books, key, trade) & key.bit_of(books, account)
-        if (is_booked or trade.origin is Origin.VENUE) and is_live(books, identifier, trade):
+        has_two_sides = len(record_of(books, identifier, trade).sides) > 1
+        if (is_booked or has_two_sides or trade.origin is Origin.VENUE) and is_live(books, identifier, trade):
             return identifier
     return b""
 

@@ -102,7 +102,8 @@ def link_side(
     add_charges(books, block, principal, link.new_charges)
     if old_listing:
         list_by_terms(books, key, principal, trade_row, old_listing.legs, is_reported=True)
-    if block.has(Gate.EXACT_LINKS) and trade_row.otc and may_hold_back_report(books, key, principal, trade_row):
+    is_otc = trade_row.otc or (bool(trade_row.pair) and require_instruction(books, trade_row.pair).otc)
+    if block.has(Gate.EXACT_LINKS) and is_otc and may_hold_back_report(books, key, principal, trade_row):
         kept = () if list(link.agreed) == legs_of(books, principal) else link.agreed
         list_by_terms(books, key, principal, trade_row, kept)  # This side may be the first that is not ``otc``.
     if key.reference:
