@@ -527,3 +527,17 @@ def test_an_otc_trade_holds_a_report_back_once_a_side_without_a_place_is_linked(
         register(world)
     send(world, fill := report(PAID, "U"))
     assert (status(world, fill), bought(world, "desk")) == ("in doubt", 6)
+
+
+def test_an_allocation_is_refused_until_many_earlier_listings_have_moved(monkeypatch):
+    monkeypatch.setattr(former_firms, "MAX_MOVED", 2)
+    world = with_desk()
+    send(world, *(report("a>desk 4 shares", f"T{number}") for number in range(3)))
+    run(world, at(TODAY, 15))
+    register(world)
+    send(world, block := report("a>b 6 shares", "B"))
+    allocated = allocation(block.id, desk=4, b1=2)
+    assert answer(world, allocated) == ("not_permitted", former_firms.TOO_MANY_FORMER_KEYS)
+    assert (answer(world, allocated)[0], status(world, block)) == ("not_permitted", "matched")
+    send(world, side("desk", "a", "a>desk 4 shares", "T0"))
+    assert (verdict(world, allocated), bought(world, "desk")) == ("ok", 16)
