@@ -96,7 +96,7 @@ def test_members_wait_for_those_whose_command_was_interrupted(market: Market) ->
             run = start_upgrade(name)
             wait_for_line(name, "still to sign")
             run.send_signal(signal.SIGHUP)
-            run.wait()
+            run.wait(TIMEOUT_S)
         runs = [start_upgrade(name) for name in "AD"]
         wait_for_line("A", "still to run or repeat it: B, C\n")
         assert [each.poll() for each in runs] == [None, None]
