@@ -173,7 +173,8 @@ def test_a_consumer_beyond_the_window_misses_no_event(cluster, web, run):
         last = operator.application().last_event
         assert code_of(operator.application_events, after=1) == "events_pruned"
         tocks = list(range(start + 1, last + 1, 10))
-        assert [each.number for each in operator.follow_application_events(names=["tock"], until="now")] == tocks
+        followed = operator.follow_application_events(names=["tock"], until="now")
+        assert [each.number for each in followed if each.number > start] == tocks  # Other tests share the cluster.
         web.reach(height)
         token = bearer(web, cluster.consortium.node_keys["node-1"])
         page = web.get(f"application/events?start={start + 1}&names=tock&limit=3", **token)
