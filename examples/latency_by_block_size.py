@@ -1,4 +1,7 @@
-"""Plots latency against block size on a local cluster: python latency_by_block_size.py > latency.svg"""
+"""Plots latency against block size on a local cluster: python latency_by_block_size.py > latency.svg
+
+It needs matplotlib: pip install 'p2pledger[plots]'
+"""
 
 from p2pledger.lab.bench.sweep import plot_rows, sweep
 

@@ -4,6 +4,7 @@
 
 ``wheel`` installs the wheel in dist/ with no compiler on the path. ``git`` installs the checked-out commit from a Git
 URL, which compiles the core. Each gets a new environment without extras, so an undeclared dependency fails.
+The examples that name the extra ``plots`` run last, after it is installed.
 """
 
 import os
@@ -17,6 +18,7 @@ from tempfile import TemporaryDirectory
 
 REPOSITORY = Path(__file__).resolve().parent.parent
 NOT_SHIPPED = (".ci/", ".github/", ".gitignore")
+PLOTS = "p2pledger[plots]"
 
 
 def run(*command: str | Path, place: Path, path: str) -> str:
@@ -30,14 +32,18 @@ def run(*command: str | Path, place: Path, path: str) -> str:
     return done.stdout
 
 
+def needs_plots(example: Path) -> bool:
+    return PLOTS in example.read_text("utf-8")
+
+
 def check_installation(requirement: str, *, has_compiler: bool) -> None:
     print(f"test-dist: installing {requirement}", flush=True)
     with TemporaryDirectory() as temporary:
         place = Path(temporary)
         venv.create(place / "environment", symlinks=True)
         programs = place / "environment/bin"
-        pip = [sys.executable, "-m", "pip", "--python", programs / "python", "install", "--no-compile", requirement]
-        run(*pip, place=place, path=os.environ["PATH"] if has_compiler else str(programs))
+        pip = [sys.executable, "-m", "pip", "--python", programs / "python", "install", "--no-compile"]
+        run(*pip, requirement, place=place, path=os.environ["PATH"] if has_compiler else str(programs))
 
         def installed(program: str, *arguments: str | Path) -> str:
             return run(programs / program, *arguments, place=place, path=str(programs))
@@ -46,7 +52,9 @@ def check_installation(requirement: str, *, has_compiler: bool) -> None:
         assert "compiled core" in version
         report = installed("p2pledger", "demo", "--explorer")
         print(*(line for line in report.splitlines() if line.startswith("VERDICT")), flush=True)
-        for example in sorted(REPOSITORY.glob("examples/*.py")):
+        for example in sorted(REPOSITORY.glob("examples/*.py"), key=lambda each: (needs_plots(each), each)):
+            if needs_plots(example):
+                run(*pip, PLOTS, place=place, path=str(programs))  # pip reads the extra from the installed package.
             assert installed("python", shutil.copy(example, place)), f"{example.name} printed nothing"
             print(f"test-dist: {example.name} ran", flush=True)
 
