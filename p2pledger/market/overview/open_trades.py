@@ -7,6 +7,8 @@ from heapq import merge
 from typing import Final
 
 from p2pledger.market.conditions.parties import signer_of
+from p2pledger.market.features.bookings.affirming import unbooked_key
+from p2pledger.market.features.bookings.pending_steps import PendingSteps
 from p2pledger.market.features.settlement.entry.cancelling import must_agree_to_cancel
 from p2pledger.market.features.settlement.indexes import OPEN_INSTRUCTIONS
 from p2pledger.market.features.settlement.matching.linking import conflicting_trade
@@ -22,11 +24,9 @@ from p2pledger.market.features.settlement.rows import (
     require_instruction,
 )
 from p2pledger.market.features.settlement.timing.closures import foreseen
-from p2pledger.market.features.settlement.views.affirming import unbooked_key
 from p2pledger.market.features.settlement.views.breaks import INSTRUCTIONS, Breaks, terms_of
 from p2pledger.market.features.settlement.views.firm_sides import further_reference
 from p2pledger.market.features.settlement.views.instruction_views import concerns, instruction_line, with_brokers
-from p2pledger.market.features.settlement.views.pending_steps import PendingSteps
 from p2pledger.market.features.settlement.views.reasons import MEANINGS, Standing
 from p2pledger.market.features.settlement.views.selection import hindered_instructions
 from p2pledger.market.features.settlement.views.sides import rejected_sides

@@ -77,7 +77,6 @@ from p2pledger.market.features.settlement.versions import REKEY_INSTRUCTIONS, RU
 from p2pledger.market.features.settlement.views import breaks, reports
 from p2pledger.market.features.settlement.views import instruction_views as views
 from p2pledger.market.features.settlement.views import penalties as fail_views
-from p2pledger.market.features.settlement.views.affirming import affirmation, affirmation_salt
 from p2pledger.market.features.settlement.views.answers import SIDES, side_answers
 from p2pledger.market.features.settlement.views.causes import CAUSES
 from p2pledger.market.features.settlement.views.entries import instruction_entries
@@ -154,13 +153,6 @@ SETTLEMENT: Final = Feature(
         View("place_of_trade", place_of_trade, _INSTRUCTION, Visibility.OWN),
         View("venue_names", venue_names, (AssetName("asset"),), Visibility.PUBLIC),
         View("own_sides", own_sides, _BOOKING, Visibility.OWN),
-        View(
-            "affirmation",
-            affirmation,
-            (*_INSTRUCTION, *_BOOKING, Text("common_reference", 0, 35), Reference("side", optional=True)),
-            Visibility.OWN,
-        ),
-        View("affirmation_salt", affirmation_salt, (*_INSTRUCTION, Account("account")), Visibility.OWN),
         View(
             "trade_breaks", breaks.trade_breaks, (Account("party"), Reference("after", optional=True)), Visibility.OWN
         ),

@@ -12,7 +12,6 @@ waits.py              why a side or a report waits for a venue, an answer or a l
 answers.py            predicts what becomes of sides, by running the entry rule
 places.py             the place of trade, and the venues that a side can name
 own_references.py     finds a firm's bookings
-affirming.py          builds the operation that affirms with an own reference
 breaks.py             shows how two firms' unmatched instructions differ
 break_pairing.py      pairs those instructions
 reports.py            entries in tasks, statements, exposure and the cash ladder

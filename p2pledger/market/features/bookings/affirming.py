@@ -1,8 +1,8 @@
 """Affirming is entering one's own side with the counterparty's terms (docs/reference/protocol/sides.md).
 
 This view decides the operation for commands, the library and the desk. A new side names the affirmed instruction, its
-*target*, and is refused if that is answered, changed or ended meanwhile (``entry/answering.py``). A correction, or a
-side before rules version 10, then just waits.
+*target*, and is refused if that is answered, changed or ended meanwhile (``settlement/entry/answering.py``).
+A correction, or a side before rules version 10, then just waits.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.parties import holder_of, signer_of
 from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.features.bookings.pending_steps import PendingSteps, current_round, is_within_firm
 from p2pledger.market.features.settlement.entry.correcting import require_changeable_legs
 from p2pledger.market.features.settlement.indexes import REFERENCES
 from p2pledger.market.features.settlement.legs.charges import charges_of, firm_route, principal_legs
@@ -44,7 +45,6 @@ from p2pledger.market.features.settlement.views.own_references import (
     has_retired_side,
     spelling_subjects,
 )
-from p2pledger.market.features.settlement.views.pending_steps import PendingSteps, current_round, is_within_firm
 from p2pledger.market.features.settlement.views.sides import state_of
 from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.causes import is_money
