@@ -1,8 +1,8 @@
 """Moves the listings of trades that an account has made before its registration, when it stood for itself as a firm.
 
 The registration's pass lists the account's trades under its party (``rekeying.py``). It cannot reach those that have
-retired, nor the settled ones in which the account only received. So a side or report that may concern such a trade
-first moves the listings from the keys that it would have had. The usual searches then find them.
+retired, nor the settled ones in which the account only received. So a side, report or allocation that may concern such
+a trade first moves the listings from the keys that it would have had. The usual searches then find them.
 
 The core declines an instruction whose firms have such an account (``native/market/trade_keys.c``): keep both in sync.
 """
