@@ -190,7 +190,8 @@ def _rekey(books: Books, block: BlockContext, identifier: TradeId, row: Instruct
 def _move_listings(books: Books, block: BlockContext, key: TradeKey, identifier: TradeId, row: InstructionRow) -> None:
     """Move the former listings of an instruction and of its linked report, which may have another reference.
 
-    They know more than its row. If it was cancelled and has retired, they would also pass for a settled trade's.
+    Only those listings have its first legs and its block's bookings. If they outlived a cancelled instruction, they
+    would also pass for a settled trade's.
     """
     record = record_of(books, identifier, row)
     references = [each.reference for each in record.followers if each.origin is Origin.VENUE]
