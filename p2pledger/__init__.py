@@ -82,7 +82,7 @@ if not TYPE_CHECKING:  # Type checkers would refuse ``from p2pledger import sync
     lazy import p2pledger.sync as sync
     lazy import p2pledger.validation as validation
 
-__version__ = "0.7.0"
+__version__ = "0.8.0"
 
 __all__ = [
     "ApprovalRequest",
