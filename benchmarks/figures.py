@@ -1,7 +1,7 @@
 """Measures the main tables of docs/operating/performance.md and the README's figures, and writes them there.
 
     make figures                            # up to two hours on two idle cores
-    make figures FIGURES_ARGS='--start-trades 23500 --start-own-sides 3700 --start-market 3900'   # about 90 minutes
+    make figures FIGURES_ARGS='--start-trades 11000 --start-own-sides 1550 --start-market 1500'   # about an hour
     make figures FIGURES_ARGS=--quick       # one short round, which writes copies of the pages under --out
     make figures FIGURES_ARGS='--hold market 1200'    # only say whether this rate holds for five minutes
 
