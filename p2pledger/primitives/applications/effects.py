@@ -52,6 +52,12 @@ _EFFECTS: Final = (
         "sys.setrecursionlimit sys.stdin time.altzone time.daylight time.timezone time.tzname tzlocal",
     ),
     Effect(
+        "reads its node's release",
+        "validators upgrade one at a time, and replay old blocks with a newer release",
+        "Use a constant of your own. The network fixes Python's minor version",
+        "p2pledger.__version__ sys.hexversion sys.implementation sys.version sys.version_info sysconfig",
+    ),
+    Effect(
         "reads the clock",
         "the result would differ between validators, and when a node replays the block",
         "Use a date or a datetime, and compare it with ctx.time_ms",
@@ -164,7 +170,7 @@ def hide_effects(module: ModuleType, name: str) -> ModuleType:
         if isinstance(value, ModuleType):
             return hide_effects(value, dotted)
         # Loops use names such as ``decimal.Decimal``, so this is quick. A cache would differ after a restart.
-        is_listed = (is_module_listed or dotted in _EFFECT_OF) and not member.startswith("__")
+        is_listed = dotted in _EFFECT_OF or (is_module_listed and not member.startswith("__"))
         return StandIn(dotted, effect) if is_listed and (effect := effect_of(dotted)) else value
 
     view = ModuleType(module.__name__)

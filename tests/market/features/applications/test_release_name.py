@@ -23,11 +23,13 @@ class App(Application):
         ("from p2pledger import __version__", "__version__"),
         ("import sys", "sys.version"),
         ("import sys", "sys.version_info.micro"),
+        ("import sys", "sys.version_info[2]"),
+        ("import sysconfig", "sysconfig.get_platform()"),
     ],
 )
 def test_code_that_reads_the_release_of_its_node_is_refused(tmp_path, imports, use):
     code = read_application(write(tmp_path / "a.py", imports + STAMP.format(use=use)))
-    with pytest.raises(InvalidInput, match="version"):
+    with pytest.raises(InvalidInput, match="reads its node's release"):
         require_stated_imports(code)
 
 
@@ -35,5 +37,5 @@ def test_code_that_reads_the_release_of_its_node_is_refused(tmp_path, imports, u
 def test_the_release_that_a_helper_has_imported_is_refused_when_it_is_used(tmp_path):
     (tmp_path / "shared.py").write_text("from p2pledger import __version__ as RELEASE\n")
     application = write(tmp_path / "a.py", "from shared import RELEASE" + STAMP.format(use="f'{RELEASE}'"))
-    with pytest.raises(Refused, match="RuntimeError: the application"):
+    with pytest.raises(Refused, match="RuntimeError: the application reads its node's release"):
         Sandbox(["alice"], application=application, check_determinism=False).call("stamp", by="alice")
