@@ -45,6 +45,7 @@ class Network:
     peak: int = 10_000
     lasting: int = 7_000
     floor_ms: int = 200
+    best_interval_ms: int = 0
     change: object = lambda plan: {}
     plans: list = field(default_factory=list)
     overhead_s: float = 0.0
@@ -64,7 +65,8 @@ class Network:
             self.now_s += self.overhead_s + signing_s + (10 if ends_early else plan.seconds)
         if ends_early:
             raise P2PLedgerError("the backlog grows", code=FELL_BEHIND)
-        latency_ms = (self.floor_ms + parameters["block_interval_ms"]) * (2 if kind == "outage" else 1)
+        waiting_ms = abs(parameters["block_interval_ms"] - self.best_interval_ms)
+        latency_ms = (self.floor_ms + waiting_ms) * (2 if kind == "outage" else 1)
         series = [(at, rate * at, carried * at) for at in range(int(plan.seconds) + 1)]
         return Surface(
             lambda _: latency_ms + 4_000 * (1 - carried / rate),
@@ -109,12 +111,20 @@ def test_it_answers_in_80_columns_on_a_page_and_in_json(size, plots, p2pledger, 
     assert (done.code, done.data.count("(measured")) == (0, 5)
     assert max(map(len, done.data.splitlines())) <= 80
     page = Path("out/report.html").read_text(encoding="utf-8")
-    assert page.index("is met, even with") < page.index("--set block_interval_ms=20") < page.index("<svg")
+    assert page.index("is met, even with") < page.index("--set block_interval_ms=1 ") < page.index("<svg")
     assert page.count("<svg") == 3
     assert "sustained: 6,000" in ElementTree.parse("out/latency.svg").getroot().itertext()
     found = p2pledger("bench", "rerun", "out", "--json").values
     assert (found["peak_per_s"], found["bottleneck"], found["useful_block_bytes"]) == (10_000, "processors", 2**18)
-    assert [round(found[name]["p50_ms"]) for name in ("latency", "outage")] == [220, 440]
+    assert [round(found[name]["p50_ms"]) for name in ("latency", "outage")] == [201, 402]
+
+
+def test_its_defaults_are_those_of_a_new_network(size, network):
+    found = size("--json").values
+    usual = asdict(Consortium.make(list("ABCD"), seed=1).genesis.parameters)
+    assert found["findings"]["Settings"].startswith("Keep the defaults")
+    assert found["recommended"].items() <= usual.items()
+    assert network.plans[0].parameters.items() <= usual.items()
 
 
 @pytest.mark.parametrize(("lasting", "stated"), [(3_000, 2_600), (100, None)])
@@ -206,7 +216,7 @@ def test_ctrl_c_keeps_the_findings_so_far(size, network, monkeypatch):
     network.change = interrupt
     assert size("--out out").code == 130
     page = Path("out/report.html").read_text(encoding="utf-8")
-    assert ("<b>partial</b>" in page, "within 220 ms" in page, "--set" in page) == (True, True, False)
+    assert ("<b>partial</b>" in page, "within 201 ms" in page, "--set" in page) == (True, True, False)
     assert "other programs used" in page
 
 
@@ -372,11 +382,11 @@ def test_an_interrupted_search_states_no_result(size, network, monkeypatch, topi
         return {}
 
     monkeypatch.setattr("signal.signal", lambda *_: None)
-    network.change, network.lasting, network.floor_ms = interrupt, 5_000, 20
+    network.change, network.lasting, network.floor_ms, network.best_interval_ms = interrupt, 5_000, 20, 20
     assert size("--out out").code == 130
     findings = Results.open(Path("out")).summary["findings"]
     assert topic not in findings
-    assert "block_interval_ms=5" in findings["Settings"]
+    assert "block_interval_ms=20" in findings["Settings"]
 
 
 @pytest.mark.parametrize("count", [4, 7])
@@ -497,11 +507,11 @@ def test_the_first_latency_is_not_credited_to_later_settings(size, network, monk
         return {}
 
     monkeypatch.setattr("signal.signal", lambda *_: None)
-    network.change, network.floor_ms = interrupt, 20
+    network.change, network.floor_ms, network.best_interval_ms = interrupt, 20, 20
     assert size("--out out").code == 130
     summary = Results.open(Path("out")).summary
-    assert summary["latency"]["block_interval_ms"] == 20
-    assert "block_interval_ms=5" in summary["findings"]["Settings"]
+    assert summary["latency"]["block_interval_ms"] == 1
+    assert "block_interval_ms=20" in summary["findings"]["Settings"]
     assert "latency is for the starting parameters" in summary["findings"]["Settings"]
 
 

@@ -14,7 +14,8 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.size.answer import Row
 from p2pledger.lab.bench.tune.settings import Point
 from p2pledger.market.conditions.parameter_changes import vote_refusal_reason
-from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.pace import default_parameters
+from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 
 MIN_FAULT_TOLERANT: Final = 4
@@ -71,7 +72,7 @@ class Goal:
 
     @property
     def first_point(self) -> Point:
-        values = Parameters().values_by_name() | self.start | self.fixed
+        values = default_parameters("simplex", NEWEST_RULES).values_by_name() | self.start | self.fixed
         return Point(*(values[name] for name in Point._fields))
 
     @property

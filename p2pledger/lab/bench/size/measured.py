@@ -32,6 +32,7 @@ from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.bench.tune.bottleneck import bottleneck_of
 from p2pledger.lab.bench.tune.samples import Sample
 from p2pledger.lab.bench.tune.settings import Point
+from p2pledger.primitives.chain.pace import SUSTAINED_INTERVAL_MS
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -300,7 +301,11 @@ class Measurement:
             is_met, was_met = ((run.row.p99_ms or inf) <= goal.objective_ms for run in (one, other))
             return is_met >= was_met and one.median_ms * (1 if is_met > was_met else _CLEAR_GAIN) < other.median_ms
 
-        points = {goal.change(start, block_interval_ms=pace, batch_delay_ms=delay) for pace, delay in _PACES_MS}
+        points = {
+            goal.change(start, block_interval_ms=pace, batch_delay_ms=delay)
+            for pace, delay in _PACES_MS
+            if max(pace, start.block_interval_ms) > SUSTAINED_INTERVAL_MS  # Leaders keep that mean interval anyway.
+        }
         best = first
         for point in sorted(points - {start}):
             if point.block_interval_ms < first.median_ms and has_time(1):
