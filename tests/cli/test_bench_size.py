@@ -541,3 +541,11 @@ def test_no_block_above_the_safe_one_is_recommended(size, network, options, is_s
     for plan in network.plans:
         plan.cluster_parameters().check()
     assert "<td>stretch</td>" in Path("out/report.html").read_text(encoding="utf-8")
+
+
+@pytest.mark.parametrize("options", ["", "--set block_interval_ms=1"])
+def test_a_shorter_batch_delay_is_tried_at_the_pace_of_a_new_network(size, network, options):
+    settings = size(f"{options} --json").values["findings"]["Settings"]
+    delays = {plan.parameters["batch_delay_ms"] for plan in network.plans}
+    assert "delays were not clearly faster" in settings
+    assert min(delays) < network.plans[0].parameters["batch_delay_ms"], delays
