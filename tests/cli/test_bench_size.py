@@ -544,8 +544,11 @@ def test_no_block_above_the_safe_one_is_recommended(size, network, options, is_s
 
 
 @pytest.mark.parametrize("options", ["", "--set block_interval_ms=1"])
-def test_a_shorter_batch_delay_is_tried_at_the_pace_of_a_new_network(size, network, options):
+@pytest.mark.parametrize(("floor_ms", "tried_ms"), [(40, 10), (200, 100)])
+def test_a_new_network_tries_the_batch_delays_that_could_win(size, network, options, floor_ms, tried_ms):
+    network.floor_ms = floor_ms
     settings = size(f"{options} --json").values["findings"]["Settings"]
     delays = {plan.parameters["batch_delay_ms"] for plan in network.plans}
     assert "delays were not clearly faster" in settings
-    assert min(delays) < network.plans[0].parameters["batch_delay_ms"], delays
+    assert tried_ms in delays
+    assert (10 in delays) == (floor_ms == 40), "20 ms less cannot cut a median of 200 ms by a fifth"

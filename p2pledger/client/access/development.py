@@ -4,7 +4,7 @@ All intervals are short, so that a person can watch it: half a second between bl
 blocks, and finality some blocks deep. A network over real distances would wait longer.
 
     engine     a block every       final
-    simplex    5 ms or more        at once, by the certificate of a quorum
+    simplex    1 ms or more        at once, by the certificate of a quorum
     poa, dpos  500 ms              when more than two thirds have built on it: after some two to four blocks
     pow        500 ms on average   12 blocks deep
     pos        400 ms on average   12 blocks deep; one slot of 100 ms in four is won

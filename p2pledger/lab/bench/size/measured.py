@@ -32,7 +32,6 @@ from p2pledger.lab.bench.tables import histogram_of
 from p2pledger.lab.bench.tune.bottleneck import bottleneck_of
 from p2pledger.lab.bench.tune.samples import Sample
 from p2pledger.lab.bench.tune.settings import Point
-from p2pledger.primitives.chain.pace import SUSTAINED_INTERVAL_MS
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -301,14 +300,16 @@ class Measurement:
             is_met, was_met = ((run.row.p99_ms or inf) <= goal.objective_ms for run in (one, other))
             return is_met >= was_met and one.median_ms * (1 if is_met > was_met else _CLEAR_GAIN) < other.median_ms
 
-        points = {
-            goal.change(start, block_interval_ms=pace, batch_delay_ms=delay)
-            for pace, delay in _PACES_MS
-            if max(pace, start.block_interval_ms) > SUSTAINED_INTERVAL_MS  # Leaders keep that mean interval anyway.
-        }
+        def may_win(point: Point) -> bool:
+            """Longer waits can help by saving processor time. Shorter ones gain at most the time that they save."""
+            saved_ms = start.block_interval_ms + start.batch_delay_ms - point.block_interval_ms - point.batch_delay_ms
+            saves_too_little = saved_ms > 0 and (first.median_ms - saved_ms) * _CLEAR_GAIN >= first.median_ms
+            return point.block_interval_ms < first.median_ms and not saves_too_little
+
+        points = {goal.change(start, block_interval_ms=pace, batch_delay_ms=delay) for pace, delay in _PACES_MS}
         best = first
         for point in sorted(points - {start}):
-            if point.block_interval_ms < first.median_ms and has_time(1):
+            if may_win(point) and has_time(1):
                 run = run_at(point)
                 best = run if best is first or run.median_ms < best.median_ms else best
         if beats(best, first) and has_time(2) and beats(run_at(best.row.point), run_at(start)):
