@@ -552,3 +552,26 @@ def test_a_new_network_tries_the_batch_delays_that_could_win(size, network, opti
     assert "delays were not clearly faster" in settings
     assert tried_ms in delays
     assert (10 in delays) == (floor_ms == 40), "20 ms less cannot cut a median of 200 ms by a fifth"
+
+
+def latencies_by_delay(figures_ms):
+    """Give light loads the median and p99 of their batch delay. Any other delay has 200 and 210 ms."""
+
+    def change(plan):
+        p50_ms, p99_ms = figures_ms.get(plan.parameters["batch_delay_ms"], (200, 210))
+        latencies = Histogram.of(10_000_000, [1_000 * p50_ms] * 90 + [1_000 * p99_ms] * 10)
+        return {"latencies": latencies} if rate_of(plan) <= 200 else {}
+
+    return change
+
+
+def test_a_small_gain_is_taken_if_it_meets_a_missed_goal(size, network):
+    network.change = latencies_by_delay({10: (185, 195)})
+    found = size("--objective 200 --json").values
+    assert (found["recommended"]["batch_delay_ms"], found["objective"]) == (10, "met")
+
+
+def test_a_pair_that_meets_the_goal_is_preferred_to_a_lower_median(size, network):
+    network.change = latencies_by_delay({10: (100, 400), 100: (185, 195)})
+    found = size("--objective 200 --json").values
+    assert (found["recommended"]["batch_delay_ms"], found["objective"]) == (100, "met")

@@ -296,23 +296,28 @@ class Measurement:
                 self._answer.rough["Settings"] = "other intervals and delays were not fully compared"
             return fits
 
+        def is_late(run: _Run) -> bool:
+            return (run.row.p99_ms or inf) > goal.objective_ms
+
         def beats(one: _Run, other: _Run) -> bool:
-            is_met, was_met = ((run.row.p99_ms or inf) <= goal.objective_ms for run in (one, other))
-            return is_met >= was_met and one.median_ms * (1 if is_met > was_met else _CLEAR_GAIN) < other.median_ms
+            if is_late(one) != is_late(other):
+                return is_late(other) and one.median_ms < other.median_ms
+            return one.median_ms * _CLEAR_GAIN < other.median_ms
 
         def may_win(point: Point) -> bool:
-            """Longer waits can help by saving processor time. Shorter ones gain at most the time that they save."""
+            """Longer waits can help by saving processor time. Shorter ones gain about the time that they save.
+
+            While the goal is missed, a small gain may be enough.
+            """
             saved_ms = start.block_interval_ms + start.batch_delay_ms - point.block_interval_ms - point.batch_delay_ms
             saves_too_little = saved_ms > 0 and (first.median_ms - saved_ms) * _CLEAR_GAIN >= first.median_ms
-            return point.block_interval_ms < first.median_ms and not saves_too_little
+            return point.block_interval_ms < first.median_ms and (is_late(first) or not saves_too_little)
 
         points = {goal.change(start, block_interval_ms=pace, batch_delay_ms=delay) for pace, delay in _PACES_MS}
-        best = first
-        for point in sorted(points - {start}):
-            if may_win(point) and has_time(1):
-                run = run_at(point)
-                best = run if best is first or run.median_ms < best.median_ms else best
-        if beats(best, first) and has_time(2) and beats(run_at(best.row.point), run_at(start)):
+        tried = [run_at(point) for point in sorted(points - {start}) if may_win(point) and has_time(1)]
+        winners = [run for run in tried if beats(run, first)]
+        best = min(winners, key=lambda run: (is_late(run), run.median_ms), default=None)
+        if best and has_time(2) and beats(run_at(best.row.point), run_at(start)):
             self._answer.point = best.row.point
             return best
         return first
