@@ -110,7 +110,7 @@ def main() -> int:
     parser.add_argument("what", choices=("cost", "flood"))
     parser.add_argument("--release", default="fe8463c5", help="for cost: a commit, or a folder with an optimised core")
     parser.add_argument("--release-python", default=_RELEASE_PYTHON, help="an interpreter with the release's libraries")
-    parser.add_argument("--runs", type=int, default=15, help="blocks of each kind, for cost")
+    parser.add_argument("--runs", type=int, default=100, help="blocks of each kind, for cost")
     parser.add_argument("--validators", type=int, default=4)
     parser.add_argument("--in-flight", type=int, default=1_000, help="heavy calls that wait at any time")
     parser.add_argument("--seconds", type=float, default=20)

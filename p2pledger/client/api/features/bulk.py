@@ -25,15 +25,18 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 
 class _Groups(NamedTuple):
-    """How many items are signed and sent together, and how many such groups are in flight."""
+    """How many items are signed and sent together, and how many such groups are in flight.
+
+    Items share a signature only within a group, which may have those of several firms.
+    """
 
     size: int
     in_flight: int
 
 
-_OF_ITEMS: Final = _Groups(64, 32)
+_OF_ITEMS: Final = _Groups(512, 4)
+"""An item may be slow to execute, and all those in flight must be final within one timeout."""
 _OF_SIDES: Final = _Groups(512, 8)
-"""Sides share a signature only within a group, which may have those of several firms."""
 
 
 class PartlyDone(P2PLedgerError):
