@@ -305,21 +305,23 @@ class Measurement:
             return one.median_ms * _CLEAR_GAIN < other.median_ms
 
         def may_win(point: Point) -> bool:
-            """Longer waits can help by saving processor time. Shorter ones gain about the time that they save.
-
-            While the goal is missed, a small gain may be enough.
-            """
+            """Longer waits can help by saving processor time. Shorter ones gain about the time that they save."""
             saved_ms = start.block_interval_ms + start.batch_delay_ms - point.block_interval_ms - point.batch_delay_ms
-            saves_too_little = saved_ms > 0 and (first.median_ms - saved_ms) * _CLEAR_GAIN >= first.median_ms
-            return point.block_interval_ms < first.median_ms and (is_late(first) or not saves_too_little)
+            median_ms = first.median_ms - saved_ms
+            may_meet_goal = is_late(first) and median_ms <= goal.objective_ms
+            may_gain = saved_ms <= 0 or median_ms * _CLEAR_GAIN < first.median_ms or may_meet_goal
+            return may_gain and point.block_interval_ms < first.median_ms
 
         points = {goal.change(start, block_interval_ms=pace, batch_delay_ms=delay) for pace, delay in _PACES_MS}
-        tried = [run_at(point) for point in sorted(points - {start}) if may_win(point) and has_time(1)]
-        winners = [run for run in tried if beats(run, first)]
-        best = min(winners, key=lambda run: (is_late(run), run.median_ms), default=None)
-        if best and has_time(2) and beats(run_at(best.row.point), run_at(start)):
-            self._answer.point = best.row.point
-            return best
+        winners: list[_Run] = []
+        for point in filter(may_win, sorted(points - {start})):
+            # A winner needs two more runs, and no further candidate may take their time.
+            if has_time(3 if winners else 1) and beats(run := run_at(point), first):
+                winners.append(run)
+        for run in sorted(winners, key=lambda run: (is_late(run), run.median_ms)):
+            if has_time(2) and beats(run_at(run.row.point), run_at(start)):
+                self._answer.point = run.row.point
+                return run
         return first
 
     def _block_search_s(self, rate: int) -> float:
