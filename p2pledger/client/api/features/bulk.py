@@ -37,6 +37,8 @@ class _Groups(NamedTuple):
 _OF_ITEMS: Final = _Groups(512, 4)
 """An item may be slow to execute, and all those in flight must be final within one timeout."""
 _OF_SIDES: Final = _Groups(512, 8)
+_WITH_EXTERNAL_SIGNERS: Final = _Groups(64, 32)
+"""These share no signatures, and a group waits for them one at a time."""
 
 
 class PartlyDone(P2PLedgerError):
@@ -56,10 +58,12 @@ class BulkCalls(LedgerBase):
         """Execute each operation as a transaction of its own, and return their outcomes in the same order.
 
         An item is the name and the fields that ``do`` takes, which may include ``once``. A refusal does not affect the
-        other items, and they may execute in any order. ``timeout_s`` applies to each item from the time it is signed.
+        other items, and they may execute in any order. Items are signed and sent in groups, and ``timeout_s`` applies
+        to each group from the start of its signing.
 
-        Raises InvalidInput, naming the item, before anything is sent. Any later error is a ``PartlyDone``. An
-        interrupt or a cancellation stops the items that are not sent yet: see ``track_transactions``.
+        Before anything is sent, it raises InvalidInput, which numbers the item from 1, or TimedOut if no node answers.
+        Any later error is a ``PartlyDone``. An interrupt or a cancellation stops the items that are not sent yet: see
+        ``track_transactions``.
         """
         self.client.check_loop()
         if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
@@ -146,6 +150,8 @@ class BulkCalls(LedgerBase):
         advice: str = "Repeat only items that have 'once'. See 'p2pledger docs idempotency'",
     ) -> list[Outcome]:
         """Execute ``count`` items in groups. ``build`` returns the transactions of a group, and raises nothing."""
+        if any(keypair.is_external for keypair in self._resolver.loaded_keypairs.values()):
+            groups = _WITH_EXTERNAL_SIGNERS
         turn = trio.Lock()
         outcomes: list[Outcome | None] = [None] * count
 

@@ -412,8 +412,11 @@ class ReliableSubmitter(Submissions):
                 for intent in intents if keys else ():
                     if intent.outcome and intent.outcome.is_repeat:
                         warn_of_old_repeat(intent.once, intent.outcome, self.signing_clock.now_ms())
+        await self._record_reported_successes(signed.values())
         for at, intent in enumerate(intents):
-            if at not in signed and (named := self.find_signed(intent.once) or intent.earlier):
+            if at in signed:
+                intent.set_outcome(intent.outcome or signed[at].outcome)
+            elif named := self.find_signed(intent.once) or intent.earlier:
                 if not named.is_of_call(intent.digest, intent.request):
                     raise idempotency_conflict_error(intent.once)
                 signed[at], intent.is_repeat = named, True  # Another call has signed it.
@@ -427,6 +430,12 @@ class ReliableSubmitter(Submissions):
             who = "the signer or the node" if has_external else "the node"
             why = self.delay_reason or f"{who} does not answer"
             raise TimedOut(f"nothing was signed or sent within {timeout_s:g} s", why=why, hint="Try again")
+
+    async def _record_reported_successes(self, given: Iterable[OutboxEntry]) -> None:
+        """Keep the successes of a group that has timed out. A refusal may be a repeat's, which takes a read to tell."""
+        reported: dict[bytes, Outcome] = {}
+        self._collect_outcomes({kept.id for kept in given if kept.outcome is None}, reported)
+        await self._outbox.record_outcomes(outcome for outcome in reported.values() if outcome.ok)
 
     async def _execute_intents(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
         """Implement ``execute_intents``.
