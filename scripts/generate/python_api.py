@@ -248,7 +248,8 @@ Use gunicorn's `sync` or `gthread` workers.
 ### Losing a node
 
 A client that loses its node moves to another one, unless it has named its node. It repeats a read there, and resubmits
-the same signed bytes, so nothing executes twice.
+the same signed bytes, so nothing executes twice. A client that connects by `host` learns the other validators'
+addresses from its node. The nodes of a local cluster announce none, so connect to a cluster by its directory.
 
 | while no node answers | behaviour |
 |---|---|
@@ -344,7 +345,7 @@ with sync.Cluster(1, seed=7) as cluster:
 ## Many transactions
 
 Concurrent calls of one ledger, from tasks or threads, share requests without any setting. A lone call does not wait
-for others. `each_of` gives the same throughput to a plain script. Each item is a transaction of its own:
+for others. `each_of` is faster still, and needs no tasks or threads. Each item is a transaction of its own:
 
 <!-- runnable -->
 ```python

@@ -333,7 +333,7 @@ async def test_another_genesis_is_refused_with_a_hint(tmp_path: Path) -> None:
 async def test_connecting_fails_when_no_node_listens(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server]:
         pass
-    with pytest.raises(CannotConnect, match=r"Connection refused\. Is the node running\?") as caught:
+    with pytest.raises(CannotConnect, match=r"Connection refused\. Check that it runs") as caught:
         async with connect(server, GENESIS):
             pass
     assert caught.value.exit_code == 4

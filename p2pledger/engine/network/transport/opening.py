@@ -178,4 +178,4 @@ async def connect(address: Address) -> trio.SocketStream:
         why = f"no answer within {CONNECT_TIMEOUT_S:g} s"
     except OSError as error:
         why = _os_error_message(error)
-    raise CannotConnect("cannot connect to the node", where=f"{host}:{port}", why=why, hint="Is the node running?")
+    raise CannotConnect("cannot connect to the node", where=f"{host}:{port}", why=why, hint="Check that it runs")
