@@ -248,8 +248,8 @@ Use gunicorn's `sync` or `gthread` workers.
 ### Losing a node
 
 A client that loses its node moves to another one, unless it has named its node. It repeats a read there, and resubmits
-the same signed bytes, so nothing executes twice. A client that connects by `host` learns the other validators'
-addresses from its node. The nodes of a local cluster announce none, so connect to a cluster by its directory.
+the same signed bytes, so nothing executes twice. A client that connects by `host`, without `node_key`, learns the other
+validators' addresses from its node. A local cluster's nodes announce none, so connect to a cluster by its directory.
 
 | while no node answers | behaviour |
 |---|---|

@@ -38,7 +38,7 @@ _OF_ITEMS: Final = _Groups(512, 4)
 """An item may be slow to execute, and all those in flight must be final within one timeout."""
 _OF_SIDES: Final = _Groups(512, 8)
 _WITH_EXTERNAL_SIGNERS: Final = _Groups(64, 32)
-"""These share no signatures, and a group waits for them one at a time."""
+"""A group asks for one external signature at a time, so only many groups keep several signers busy."""
 
 
 class PartlyDone(P2PLedgerError):
@@ -61,9 +61,9 @@ class BulkCalls(LedgerBase):
         other items, and they may execute in any order. Items are signed and sent in groups, and ``timeout_s`` applies
         to each group from the start of its signing.
 
-        Before anything is sent, it raises InvalidInput, which numbers the item from 1, or TimedOut if no node answers.
-        Any later error is a ``PartlyDone``. An interrupt or a cancellation stops the items that are not sent yet: see
-        ``track_transactions``.
+        Before anything is sent, it raises InvalidInput for a bad item, or TimedOut if no node answers. Messages count
+        the items from 1. Any later error is a ``PartlyDone``. An interrupt or a cancellation stops the items that are
+        not sent yet: see ``track_transactions``.
         """
         self.client.check_loop()
         if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
